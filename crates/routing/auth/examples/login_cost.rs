@@ -1,6 +1,6 @@
 //! Measures the server's CPU time for a SCRAM login: `cargo run --release -p auth --example login_cost`.
 //!
-//! The CPU time is that of the whole process, the database's threads included. The clients' work is not measured.
+//! The measurement covers the whole process, including database threads, but excludes client-side work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,18 @@ const EXPORTER: [u8; 32] = [7; 32];
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime starts").block_on(measure());
+    runtime.expect("failed to start the runtime").block_on(measure());
 }
 
 async fn measure() {
     println!(
-        "{:>6.2} µs  the messages and hashes of SCRAM alone",
+        "{:>6.2} µs  SCRAM parsing and hashing only",
         micros(scram_only())
     );
     let folder = std::env::temp_dir().join(format!("login_cost-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("the folder for temporary files can be written");
+    std::fs::create_dir_all(&folder).expect("failed to create the temporary directory");
     let url = format!("sqlite:{}", folder.join("hearth.db").display());
-    let storage = Storage::open(&Options::new(url)).await.expect("the database opens");
+    let storage = Storage::open(&Options::new(url)).await.expect("failed to open the database");
     let settings = Settings {
         iterations: 1,
         failures_per_address: u32::MAX,
@@ -44,18 +44,18 @@ async fn measure() {
         Arc::new(SystemRandom),
     )
     .await;
-    let authenticator = authenticator.expect("the database works");
-    let host = storage.hosts().add("example.org").await.expect("the database works");
+    let authenticator = authenticator.expect("failed to create the authenticator");
+    let host = storage.hosts().add("example.org").await.expect("failed to add the host");
     let credentials = authenticator
         .make_credentials("pencil")
         .await
-        .expect("this is a password");
+        .expect("failed to derive credentials");
     for user in 0..1_000 {
         let created = storage
             .accounts()
             .create(host, &format!("user{user}"), &credentials)
             .await;
-        created.expect("the database works").expect("the account is new");
+        created.expect("failed to create an account").expect("account already exists");
     }
     for round in 1..=3 {
         println!("round {round}");
@@ -63,23 +63,23 @@ async fn measure() {
             "{:>6.2} µs  to read an account with its keys",
             micros(reads(&storage, host).await)
         );
-        for (prefix, what) in [("user", "an account that exists"), ("nobody", "one that does not")] {
+        for (prefix, label) in [("user", "existing account"), ("nobody", "nonexistent account")] {
             let [first, last] = logins(&authenticator, prefix).await.map(micros);
             println!(
-                "{:>6.2} µs  {what}: {first:.2} for the first message, {last:.2} for the last",
+                "{:>6.2} µs  {label}: {first:.2} for the first message, {last:.2} for the last",
                 first + last
             );
         }
     }
-    storage.close().await.expect("the database closes");
-    std::fs::remove_dir_all(&folder).expect("what was written can be removed");
+    storage.close().await.expect("failed to close the database");
+    std::fs::remove_dir_all(&folder).expect("failed to remove the temporary directory");
 }
 
 fn client(user: &str) -> Client {
     Client::new(Hash::Sha256, user, "fyko+d2lbbFgONRv9qkxdawL").bound(ChannelBinding::TlsExporter, &EXPORTER)
 }
 
-/// CPU time of `LOGINS` database queries.
+/// Measures the CPU time of `LOGINS` account lookups.
 async fn reads(storage: &Storage, host: HostId) -> Duration {
     let names: Vec<_> = (0..LOGINS).map(|login| format!("user{}", login % 1_000)).collect();
     let start = cpu_time();
@@ -90,7 +90,7 @@ async fn reads(storage: &Storage, host: HostId) -> Duration {
     cpu_time() - start
 }
 
-/// CPU time of the first and of the last messages of `LOGINS` logins, distributed over a thousand names.
+/// Measures the CPU time spent on client-first and client-final messages in `LOGINS` logins across 1,000 usernames.
 async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
     let connection = ConnectionInfo {
         host: "example.org".to_owned(),
@@ -115,7 +115,7 @@ async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
             .start(&connection, "SCRAM-SHA-256-PLUS", Some(first.as_bytes()))
             .await;
         let Step::Challenge(challenge, exchange) = step else {
-            panic!("a challenge comes")
+            panic!("expected a challenge")
         };
         challenges.push((challenge, exchange));
     }
@@ -141,7 +141,7 @@ async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
     [first_messages, cpu_time() - start]
 }
 
-/// CPU time of the SCRAM messages and hashes, without database, settings and counts of failed logins.
+/// Measures the CPU time of SCRAM parsing and hashing, excluding the database, settings and lockout tracking.
 fn scram_only() -> Duration {
     let derived = DerivedKeys::from_password(Hash::Sha256, "pencil", &[1; 16], 1);
     let keys = Keys {
@@ -162,7 +162,7 @@ fn scram_only() -> Duration {
     let client = client("user");
     let first = client.first();
     let challenge = || {
-        let first = ClientFirst::parse(first.as_bytes(), terms).expect("it is well-formed");
+        let first = ClientFirst::parse(first.as_bytes(), terms).expect("the client-first message is well-formed");
         first.challenge(Hash::Sha256, &keys, "3rfcNHYJY1ZVvWVs7j012345", "")
     };
     let (answer, _) = client
@@ -171,19 +171,19 @@ fn scram_only() -> Duration {
     let start = cpu_time();
     for _ in 0..LOGINS {
         let (_, exchange) = challenge();
-        exchange.finish(answer.as_bytes()).expect("the password is right");
+        exchange.finish(answer.as_bytes()).expect("the password is correct");
     }
     cpu_time() - start
 }
 
-/// Microseconds per login.
+/// Converts a total to microseconds per login.
 fn micros(total: Duration) -> f64 {
     total.as_secs_f64() * 1e6 / f64::from(LOGINS)
 }
 
-/// CPU time of all threads of this process.
+/// Returns the CPU time consumed by all threads in this process.
 fn cpu_time() -> Duration {
-    let tasks = std::fs::read_dir("/proc/self/task").expect("Linux has /proc");
+    let tasks = std::fs::read_dir("/proc/self/task").expect("this benchmark requires Linux procfs");
     let nanos = tasks.flatten().filter_map(|task| {
         let schedstat = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
         schedstat.split(' ').next()?.parse::<u64>().ok()

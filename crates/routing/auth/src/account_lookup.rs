@@ -1,4 +1,4 @@
-//! Steps that all mechanisms share: account lookup and authorization.
+//! Account lookup and authorization, shared by all mechanisms.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use crate::exchange::Exchange;
 use crate::lockout::Target;
 use crate::{Authenticated, LoginKind};
 
-/// A username from a client, with the account if it exists.
+/// A client-supplied username and the matching account, if any.
 pub(crate) struct AccountLookup {
-    /// The prepared localpart; the text as sent if it is not a valid localpart.
+    /// The prepared localpart, or the raw username if it is not a valid localpart.
     pub(crate) name: String,
     pub(crate) target: Target,
     pub(crate) found: Option<FoundAccount>,
@@ -27,15 +27,15 @@ pub(crate) struct FoundAccount {
 }
 
 impl Exchange {
-    /// Looks up an account, with one database query at most. A name that is not a valid localpart has no account.
+    /// Looks up an account using at most one database query. An invalid localpart matches no account.
     ///
-    /// The login cache is used only for an address that has logged in to the account before. For all others, the lookup
-    /// takes the same time whether the account exists or not.
+    /// The login cache is only consulted if the account has logged in from this IP address before. For other clients,
+    /// the lookup takes the same time whether or not the account exists.
     pub(crate) async fn look_up_account(&self, username: &str) -> Result<AccountLookup, Failure> {
         Ok(self.look_up_with_tokens(username, None).await?.0)
     }
 
-    /// Like [`Self::look_up_account`]. With a `client`, the same query reads its tokens, the newest first.
+    /// Like [`Self::look_up_account`], but also loads the tokens issued to `client`, newest first, in the same query.
     pub(crate) async fn look_up_with_tokens(
         &self,
         username: &str,
@@ -44,7 +44,7 @@ impl Exchange {
         let host = &self.connection.host;
         let mut jid = Jid::from_parts(Some(username), host, None);
         if jid.is_err() && self.inner.source_needs(host).is_some() {
-            // People type the name that they have at their source, such as `o'brien`.
+            // Users type their backend username unescaped, for example `o'brien`.
             let without_host = username.strip_suffix(host).and_then(|name| name.strip_suffix('@'));
             jid = Jid::from_parts(Some(&escaping::escape(without_host.unwrap_or(username))), host, None);
         }
@@ -89,8 +89,9 @@ impl Exchange {
         Ok(found.map(|(login, tokens)| (FoundAccount { jid, login }, tokens)))
     }
 
-    /// Finishes a login after the proof was correct. `found` is the account of `lookup`. Fails if the account is locked,
-    /// or if the authorization identity (`authzid`) is another account.
+    /// Completes a login whose credentials have been verified. `found` is the account that `lookup` resolved to.
+    ///
+    /// Fails if the account is locked or the authorization identity (`authzid`) names another account.
     pub(crate) fn authorize(
         &self,
         lookup: &AccountLookup,
@@ -103,9 +104,10 @@ impl Exchange {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }
         self.inner.lockout.record_success(self.attempt(lookup), now);
+
         if is_locked {
             let (reason, text) = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
-                let text = "this account waits for approval by an administrator; try again later";
+                let text = "this account is waiting for approval by an administrator; try again later";
                 (LoginFailure::NotApproved, text)
             } else {
                 (LoginFailure::Locked, "this account is locked")
@@ -113,7 +115,7 @@ impl Exchange {
             self.report(lookup, reason);
             return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
-        // Removing a source does not let in those whom it has dropped.
+        // Removing a backend must not restore access for users it had deprovisioned.
         let link = &found.login.link;
         if link.left_at.is_some() && self.inner.source_of(&self.connection.host, link).is_none() {
             return Err(self.not_in_source(lookup, LoginFailure::NotInSource));
@@ -121,10 +123,10 @@ impl Exchange {
         if authzid.is_some_and(|authzid| !is_same(authzid, &found.jid)) {
             return Err(Failure::new(
                 FailureCondition::InvalidAuthzid,
-                "you can act as yourself only",
+                "you cannot log in on behalf of another account",
             ));
         }
-        // The console asks for a role, and perhaps for a code, before it lets an administrator in. It records that itself.
+        // The admin console records the login itself, after checking the role and any second factor.
         if self.connection.kind == LoginKind::Xmpp {
             self.inner.storage.accounts().record_login(found.login.account);
         }
@@ -146,7 +148,7 @@ impl Exchange {
 }
 
 impl Authenticated {
-    /// Result for a guest, who has no account.
+    /// Creates the result of an anonymous login, which has no account.
     pub(crate) fn guest(jid: Jid) -> Self {
         Self {
             account_id: None,

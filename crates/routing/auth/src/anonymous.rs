@@ -1,4 +1,4 @@
-//! The ANONYMOUS mechanism (XEP-0175): a random address for as long as the stream lasts, and no stored data.
+//! The ANONYMOUS mechanism (XEP-0175). Guests get a random JID for the lifetime of the stream, and nothing is stored.
 
 use protocol::Jid;
 use protocol::sasl::{Failure, anonymous};
@@ -12,7 +12,7 @@ impl Exchange {
         let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
         let jid = Jid::from_parts(Some(&localpart), &self.connection.host, None);
         Ok(Authenticated::guest(jid.expect(
-            "hexadecimal digits are a localpart, and the host is prepared",
+            "hex digits form a valid localpart, and the host is already prepared",
         )))
     }
 }

@@ -35,16 +35,16 @@ pub struct Authenticator {
 pub(crate) struct Inner {
     pub(crate) storage: Storage,
     pub(crate) settings: ArcSwap<Settings>,
-    /// `None`: every valid password is allowed.
+    /// If `None`, any valid password is allowed.
     pub(crate) password_rules: ArcSwapOption<PasswordRules>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) fake_credentials: FakeCredentials,
-    /// Notified when new keys get another iteration count.
+    /// Notified when the configured SCRAM iteration count changes.
     iterations_changed: Notify,
-    /// The part of the tokens' key that is in the database.
+    /// The part of the FAST token key that is stored in the database.
     pub(crate) token_secret: Vec<u8>,
-    /// The other part. `None`: there are no tokens.
+    /// The part of the FAST token key that is kept outside the database. `None` disables tokens.
     pub(crate) token_pepper: Option<Arc<dyn TokenPepper>>,
     pub(crate) key_derivation: KeyDerivationPool,
     pub(crate) lockout: Lockout,
@@ -57,17 +57,17 @@ pub(crate) struct Inner {
     pub(crate) sources: OnceLock<Arc<dyn Sources>>,
     pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
     pub(crate) refusal_time: RefusalTime,
-    /// Cache of host ids. The id of a host never changes; the cache is replaced when hosts are added or deleted.
+    /// Host IDs by domain. IDs never change, so the cache is only replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
 }
 
 impl Authenticator {
-    /// Creates an authenticator for the accounts in `storage`. Creates this deployment's secrets if they are missing.
+    /// Creates an authenticator for the accounts in `storage`, generating the deployment's secrets on first use.
     ///
-    /// `token_pepper` is the secret that login tokens need besides the database. Without it, there are no tokens.
+    /// `token_pepper` supplies the part of the FAST token key that is not in the database. `None` disables tokens.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn new(
         storage: Storage,
@@ -79,7 +79,7 @@ impl Authenticator {
         let make_secret = || random::bytes::<32>(&*random).to_vec();
         let secret = storage.secrets().get_or_create("auth.decoys", make_secret).await?;
         let token_secret = storage.secrets().get_or_create("auth.tokens", make_secret).await?;
-        // Now, so that logins need no database for them later.
+        // Preload the hosts so that logins do not have to query them.
         let hosts = storage.hosts().list().await?;
         let inner = Inner {
             storage,
@@ -106,13 +106,13 @@ impl Authenticator {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The current settings.
+    /// Returns a snapshot of the current settings.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.inner.settings.load_full()
     }
 
-    /// Replaces the settings. Exchanges that start later use them.
+    /// Replaces the settings for subsequent exchanges.
     pub fn set_settings(&self, settings: Settings) {
         let iterations = settings.iterations;
         let before = self.inner.settings.swap(Arc::new(settings));
@@ -121,25 +121,26 @@ impl Authenticator {
         }
     }
 
-    /// Waits until new keys get another iteration count than at the last call. Then
-    /// [`refresh_fake_credentials`](Self::refresh_fake_credentials) is due: the accounts with the count before may be
-    /// newer than the last refresh. For one task only.
+    /// Waits until the SCRAM iteration count has changed since the last call. Only one task may wait.
+    ///
+    /// The caller should then run [`refresh_fake_credentials`](Self::refresh_fake_credentials), because the last
+    /// refresh may have missed accounts created with the previous count.
     pub async fn iterations_changed(&self) {
         self.inner.iterations_changed.notified().await;
     }
 
-    /// Replaces the cache of host ids. A host that was deleted and added again has a new id and other accounts.
+    /// Replaces the host ID cache. A host that is deleted and re-added gets a new ID and different accounts.
     pub fn replace_hosts(&self, hosts: &[Host]) {
         *self.inner.hosts.write() = host_ids(hosts);
         *self.inner.disabled_hosts.write() = disabled_domains(hosts);
     }
 
-    /// Reads which iteration counts and salt lengths the accounts' keys have. Logins to accounts that do not exist
-    /// imitate them. Call it before the first login, from time to time, and after
-    /// [`iterations_changed`](Self::iterations_changed).
+    /// Reloads the distribution of iteration counts and salt lengths that fake credentials imitate.
+    ///
+    /// Call this before the first login, periodically, and after [`iterations_changed`](Self::iterations_changed).
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn refresh_fake_credentials(&self) -> Result<(), StorageError> {
         let counts = self.inner.storage.accounts().count_key_shapes().await?;
@@ -147,51 +148,51 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Shares the counts of failed logins with other nodes that have the same accounts. Call it once, before the first
-    /// login.
+    /// Starts sharing failed login counts with peers. Call this once, before the first login.
     pub fn share_failures(&self, shared: Arc<dyn SharedFailures>) {
         self.inner.lockout.share(shared);
     }
 
-    /// Addresses that are blocked or delayed after failed logins, in their order.
+    /// Returns the IP addresses that are blocked or throttled after failed logins, in sorted order.
     #[must_use]
     pub fn limited_sources(&self) -> Vec<LimitedSource> {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.inner.lockout.limited_sources(now, &settings)
     }
 
-    /// An address (IPv6: the start of its /64) that has flooded this node with login attempts in the last 10 minutes.
+    /// Returns the latest IP address (for IPv6, its /64) to flood this node with login attempts in the last 10 minutes.
     #[must_use]
     pub fn flooding_address(&self) -> Option<IpAddr> {
         self.inner.lockout.flooding_address(self.inner.clock.now())
     }
 
-    /// Forgets the failed logins that this node has counted from an address (for IPv6: from its /64), or all. The shared
-    /// counts stay.
+    /// Clears this node's failed login counts for `address` (for IPv6, its /64), or all of them if it is `None`.
+    /// Cluster-wide counts are unaffected.
     pub fn forget_failures(&self, address: Option<IpAddr>) {
         self.inner.lockout.forget(address);
     }
 
-    /// Mechanisms for this connection, the preferred one first: for `<mechanisms/>` (RFC 6120 §6.4.1) and for
-    /// `<authentication/>` (XEP-0388 §2.2). All others are refused.
+    /// Returns the mechanisms to advertise in `<mechanisms/>` (RFC 6120 §6.4.1) and `<authentication/>` (XEP-0388
+    /// §2.2), in order of preference. Any other mechanism is rejected.
     #[must_use]
     pub fn offered(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         self.inner.offered(connection)
     }
 
-    /// Token mechanisms for this connection, for `<fast/>` inside SASL2 (XEP-0484 §3.1).
+    /// Returns the token mechanisms to advertise in the SASL2 `<fast/>` element (XEP-0484 §3.1).
     #[must_use]
     pub fn offered_for_tokens(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         self.inner.offered_for_tokens(connection)
     }
 
-    /// Channel binding types for `<sasl-channel-binding/>` (XEP-0440). If the list is empty, that element is left out.
+    /// Returns the types to advertise in `<sasl-channel-binding/>` (XEP-0440). Omit the element if there are none.
     #[must_use]
     pub fn channel_binding_types(&self, connection: &ConnectionInfo) -> Vec<ChannelBinding> {
         connection.channel_binding_types()
     }
 
-    /// Upgrade tasks for `<upgrade/>` inside SASL2 (XEP-0480 §2.1). None where a source has the passwords.
+    /// Returns the tasks to advertise in SASL2 `<upgrade/>` elements (XEP-0480 §2.1). The list is empty if a backend
+    /// verifies the host's passwords.
     #[must_use]
     pub fn offered_upgrades(&self, host: &str) -> &'static [Upgrade] {
         match self.inner.source_needs(host).filter(|needs| needs.sees_passwords) {
@@ -200,18 +201,20 @@ impl Authenticator {
         }
     }
 
-    /// Starts an exchange. `initial` is the initial response, decoded by [`protocol::sasl::payload::decode`].
-    /// `None` means that there is none, which is not the same as an empty one.
+    /// Starts a SASL exchange.
+    ///
+    /// `initial` is the initial response, as decoded by [`protocol::sasl::payload::decode`]. An absent response
+    /// (`None`) is distinct from an empty one.
     #[crate::boxed]
     pub async fn start(&self, connection: &ConnectionInfo, mechanism: &str, initial: Option<&[u8]>) -> Step {
         self.begin(connection, mechanism, initial, None).await
     }
 
-    /// Checks a password from a web form. Uses the same keys and the same limits on guesses as an XMPP login, whichever
-    /// mechanisms are offered to clients.
+    /// Verifies a password submitted through a web form. This uses the same keys and brute-force limits as an XMPP
+    /// login, regardless of which mechanisms are offered to clients.
     ///
     /// # Errors
-    /// If the password is wrong, or the account does not exist or is locked.
+    /// Fails if the password is wrong, or the account does not exist or is locked.
     #[crate::boxed]
     pub async fn check_password(
         &self,
@@ -224,11 +227,12 @@ impl Authenticator {
             .await
     }
 
-    /// The same at the page for users. A failure counts like one of a chat client, so users cannot get their
-    /// administrator's address blocked at the console.
+    /// Verifies a password submitted to the account portal. Failures count as XMPP logins, so that users cannot get
+    /// their administrator's IP address blocked from the console.
     ///
     /// # Errors
-    /// As [`Self::check_password`]. Device passwords and tokens of an issuer are refused: they are for chat only.
+    /// See [`Self::check_password`]. Device passwords and bearer tokens are also rejected, as they are only valid for
+    /// chat.
     #[crate::boxed]
     pub async fn check_user_password(
         &self,
@@ -270,19 +274,20 @@ impl Authenticator {
         on_behalf_of(address, exchange.plain(message.as_bytes())).await
     }
 
-    /// Counts a wrong second-factor code after a correct password. It counts for the address like a wrong password, but
-    /// a later correct password does not remove it from the count.
+    /// Records a wrong 2FA code. It counts against the IP address like a wrong password, except that a later correct
+    /// password does not clear it.
     pub fn count_wrong_code(&self, host: &str, username: &str, address: IpAddr) {
         self.count_guess(LoginKind::Console, address, host, &format!("{username}\0code"));
     }
 
-    /// Counts a refused registration (XEP-0077) for the address like a wrong password: its answer may tell that a name
-    /// is taken.
+    /// Counts a rejected registration (XEP-0077) against the IP address like a wrong password, because the response may
+    /// reveal that a name is taken.
     pub(crate) fn count_refused_registration(&self, host: &str, username: &str, address: IpAddr) {
         self.count_guess(LoginKind::Xmpp, address, host, &format!("{username}\0registration"));
     }
 
-    /// Returns `true` if a registration from this address that is over its quota is to be logged, and counts it as logged.
+    /// Rate-limits log lines about over-quota registrations from `address`. Returns `true` if this one should be
+    /// logged.
     pub(crate) fn mark_refusal_logged(&self, address: IpAddr) -> bool {
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, address),
@@ -291,7 +296,7 @@ impl Authenticator {
         self.inner.lockout.mark_logged(attempt, self.inner.clock.now())
     }
 
-    /// Starts an exchange with a token: SASL2 with `<fast/>`.
+    /// Starts a token-based exchange (SASL2 with `<fast/>`).
     pub async fn start_with_token(
         &self,
         connection: &ConnectionInfo,
@@ -313,7 +318,7 @@ impl Authenticator {
             Some(_) => self.inner.offered_for_tokens(connection),
             None => self.inner.offered(connection),
         };
-        // A mechanism name that was not offered can have any length and content, so it is not used as a metric label.
+        // An unoffered mechanism name is arbitrary client input, so it must not be used as a metric label.
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
             count_failure(FailureCondition::InvalidMechanism);
             let report = self.inner.report_unoffered(connection, mechanism, initial);
@@ -323,14 +328,14 @@ impl Authenticator {
         let exchange = Exchange::new(Arc::clone(&self.inner), connection.clone(), mechanism, offered, token);
         match initial {
             Some(message) => Box::new(exchange).respond(message).await,
-            // XEP-0175 §3: a guest has nothing to say.
+            // XEP-0175 §3: ANONYMOUS needs no data from the client.
             None if mechanism == Mechanism::Anonymous => Box::new(exchange).respond(&[]).await,
             // RFC 4422 §5: without an initial response, an empty challenge asks the client for its first message.
             None => Step::Challenge(Vec::new(), Box::new(exchange)),
         }
     }
 
-    /// Returns `true` if logins of this kind from this address have failed for too many accounts.
+    /// Returns `true` if `address` has failed logins of this kind against too many accounts.
     #[must_use]
     pub fn is_address_blocked(&self, kind: LoginKind, address: IpAddr) -> bool {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
@@ -339,8 +344,8 @@ impl Authenticator {
             .is_address_blocked(LoginSource::new(kind, address), now, &settings)
     }
 
-    /// Counts a wrong secret that is no account's password, such as an unknown token. It counts like a failed login to
-    /// an account that does not exist. The same secret counts once.
+    /// Records a wrong secret other than an account password, such as an unknown token. Each distinct secret counts as
+    /// a failed login to a nonexistent account.
     pub fn count_wrong_secret(&self, kind: LoginKind, address: IpAddr, secret: &str) {
         self.count_guess(kind, address, "", secret);
     }
@@ -356,7 +361,7 @@ impl Authenticator {
             .lockout
             .record_failure(attempt, None, Guess::Secret(name), now, &settings);
         if alarm.is_address_blocked {
-            tracing::warn!(target: "auth", %address, ?kind, "many wrong secrets; address blocked temporarily");
+            tracing::warn!(target: "auth", %address, ?kind, "too many invalid secrets; IP address blocked temporarily");
         }
     }
 }
@@ -373,7 +378,7 @@ impl Inner {
             Hash::Sha256 => !has_old_keys,
         };
         let is_offered = |mechanism: &Mechanism| match *mechanism {
-            // Only PLAIN sends the password, which a source may need. Clients would prefer SCRAM.
+            // A backend may need the plaintext password, which only PLAIN sends, and clients prefer SCRAM if offered.
             Mechanism::Scram { hash, plus } => !needs.sees_passwords && has_keys(hash) && (!plus || can_bind),
             Mechanism::External => settings.external && !certificate::accounts(connection, &settings).is_empty(),
             Mechanism::Plain => (settings.plain || sources.is_some()) && connection.encrypted,
@@ -402,7 +407,7 @@ impl Inner {
         self.disabled_hosts.read().contains(domain)
     }
 
-    /// The id of a host; `None` if this server does not serve the domain.
+    /// Returns the host ID for `domain`, or `None` if it is not a local host.
     pub(crate) async fn host(&self, domain: &str) -> Result<Option<HostId>, StorageError> {
         if let Some(host) = self.hosts.read().get(domain) {
             return Ok(Some(*host));
@@ -424,20 +429,20 @@ fn disabled_domains(hosts: &[Host]) -> HashSet<String> {
     disabled.map(|host| host.domain.clone()).collect()
 }
 
-/// Failure for a client whose address is blocked.
+/// Returns the SASL failure for a blocked IP address.
 pub(crate) fn address_blocked() -> Failure {
     Failure::new(
         FailureCondition::TemporaryAuthFailure,
-        "too many failed logins from this address; try again in an hour",
+        "too many failed logins from this IP address; try again in an hour",
     )
 }
 
-/// Failure for a client when the database does not answer. The cause goes to the log.
+/// Logs a database error and returns a temporary SASL failure for the client.
 pub(crate) fn unavailable(error: &StorageError) -> Failure {
-    tracing::error!(target: "auth", %error, "could not read or change accounts");
+    tracing::error!(target: "auth", %error, "failed to read or update accounts");
     Failure::new(
         FailureCondition::TemporaryAuthFailure,
-        "the server cannot reach its accounts; try again later",
+        "the account database is unavailable; try again later",
     )
 }
 

@@ -1,14 +1,18 @@
-//! Accounts that a client certificate may log in to.
+//! Maps client certificates to the accounts they can authenticate.
 
 use protocol::Jid;
 
 use crate::{ConnectionInfo, Settings};
 
-/// Bare JIDs at this connection's host, without duplicates. They come from the certificate's XMPP addresses (RFC 6120
-/// §13.7.1.4) and from the setting `certificate_accounts`. The common name is never used: no authority has verified it
-/// as an XMPP address.
+/// Returns the distinct bare JIDs on this connection's host that the client certificate is valid for.
+///
+/// These come from the certificate's `xmppAddr` entries (RFC 6120 §13.7.1.4) and from `certificate_accounts`. The
+/// common name is never used, because the CA has not verified it as a JID.
 pub(crate) fn accounts(connection: &ConnectionInfo, settings: &Settings) -> Vec<Jid> {
-    let Some(certificate) = connection.client_certificate.as_ref().filter(|_| connection.encrypted) else {
+    if !connection.encrypted {
+    return Vec::new();
+    }
+    let Some(certificate) = &connection.client_certificate else {
         return Vec::new();
     };
     let own = certificate

@@ -1,4 +1,4 @@
-//! Limits on guesses at the secrets of components (XEP-0114). A component counts like an account: see `lockout/`.
+//! Brute-force protection for component secrets (XEP-0114). `lockout` treats each component like an account.
 
 use std::net::SocketAddr;
 
@@ -6,15 +6,17 @@ use crate::Authenticator;
 use crate::lockout::{Attempt, Guess, LoginKind, LoginSource};
 
 impl Authenticator {
-    /// Counts a handshake of the component of `domain`, and delays it after many wrong ones from the same address.
-    /// Returns `false` if the address has guessed too often. The handshake must be refused then, even if it is right.
+    /// Records a handshake for the component at `domain`, delaying it after repeated failures from the same IP address.
+    ///
+    /// Returns `false` if that IP address has made too many attempts, in which case the caller must reject even a
+    /// correct handshake.
     #[crate::boxed]
     pub async fn admit_component(&self, domain: &str, peer: SocketAddr, is_right: bool) -> bool {
         let (inner, settings) = (&self.inner, self.settings());
         let (lockout, now) = (&inner.lockout, || inner.clock.now());
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, peer.ip()),
-            // No account has an empty name.
+            // The empty name cannot collide with an account.
             target: lockout.target(domain, ""),
         };
         let Some(delay) = lockout.reserve_turn(attempt, now(), &settings) else {

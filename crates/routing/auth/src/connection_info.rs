@@ -1,4 +1,4 @@
-//! Facts about a connection before login, such as TLS and the client's address.
+//! Connection details that affect authentication, such as TLS state and the client's IP address.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,37 +7,38 @@ use protocol::sasl::{Channel, ChannelBinding};
 
 use crate::LoginKind;
 
-/// A connection before login. The offered and accepted mechanisms depend only on these values and on the settings.
+/// Describes an unauthenticated connection. Together with the settings, this determines which mechanisms are offered
+/// and accepted.
 #[derive(Clone)]
 pub struct ConnectionInfo {
-    /// The domain in the stream header's `to`, prepared.
+    /// The prepared domain from the stream header's `to` attribute.
     pub host: String,
     /// `true` if the connection uses TLS.
     pub encrypted: bool,
     /// The TLS version as sent on the wire, `0x0303` or `0x0304`, for XEP-0515.
     pub tls_version: Option<u16>,
-    /// RFC 9266: keying material of this connection.
+    /// Exported keying material for `tls-exporter` channel binding (RFC 9266).
     pub tls_exporter: Option<[u8; 32]>,
-    /// RFC 5929 §4: the hash of the server's certificate.
+    /// Server certificate hash for `tls-server-end-point` channel binding (RFC 5929 §4).
     pub tls_server_end_point: Option<Vec<u8>>,
-    /// Identities from the client's certificate; `None` unless a trusted authority has signed it.
+    /// Identities from the client certificate, or `None` unless it was signed by a trusted CA.
     pub client_certificate: Option<ClientIdentity>,
-    /// Kind of the login.
+    /// Selects the lockout counters that failed logins are charged to.
     pub kind: LoginKind,
     /// The client's IP address, for counting failed logins.
     pub address: IpAddr,
-    /// The client's port. Together with the address it identifies the connection.
+    /// The client's port, which together with `address` identifies the connection.
     pub port: u16,
-    /// Name of the client's software, if it has told it (XEP-0388 §2.4).
+    /// The software name reported by the client, if any (XEP-0388 §2.4).
     pub software: Option<String>,
 }
 
-/// The identities in a client certificate that was verified.
+/// The identities in a verified client certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClientIdentity {
-    /// Alternative names of the type id-on-xmppAddr (RFC 6120 §13.7.1.4), as the certificate writes them.
+    /// Unprepared `id-on-xmppAddr` subject alternative names (RFC 6120 §13.7.1.4).
     pub xmpp_addresses: Vec<String>,
-    /// SHA-256 of the certificate, used as a key by the setting `certificate_accounts`.
+    /// SHA-256 fingerprint, used to look up the certificate in `certificate_accounts`.
     pub fingerprint: [u8; 32],
 }
 
@@ -59,7 +60,7 @@ impl ConnectionInfo {
 }
 
 impl fmt::Debug for ConnectionInfo {
-    /// Leaves out keying material: it must not reach a log.
+    /// Omits keying material to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectionInfo")
             .field("host", &self.host)

@@ -1,8 +1,8 @@
-//! Passwords for one device each, which people get after single sign-on. The chat page gets one, too.
+//! Per-device passwords, issued after single sign-on and to the web client.
 //!
-//! They work with PLAIN and SCRAM. A SCRAM challenge has one salt, and is sent before the device is known. So all device
-//! passwords of an account have the same salts: those of its own password, if it has one. That does no harm, because
-//! they are random.
+//! Device passwords work with PLAIN and SCRAM. A SCRAM challenge carries a single salt and is sent before the device is
+//! known, so an account's device passwords all share their salts, reusing those of the account password if there is
+//! one. This is safe because the passwords are random.
 
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use jiff::Timestamp;
@@ -17,17 +17,17 @@ use crate::exchange::Exchange;
 use crate::{Authenticated, PasswordError};
 
 const PREFIX: &str = "app";
-/// Groups of four letters and digits: 100 bits.
+/// Number of four-character base32 groups, giving 100 bits of entropy.
 const GROUPS: usize = 5;
 
-/// The text of a device password, such as `app-k3vq-7hxa-p2mz-e6tb-wn4c`.
+/// A plaintext device password, such as `app-k3vq-7hxa-p2mz-e6tb-wn4c`.
 pub struct DeviceSecret(String);
 
 impl DeviceSecret {
-    /// The password for these random bytes.
+    /// Builds a password from random bytes.
     #[must_use]
     pub fn new(random: &[u8; 32]) -> Self {
-        // People who type it would take these letters for digits.
+        // Replace `l` and `o`, which are easily mistaken for digits.
         let letters = BASE32_NOPAD
             .encode(random)
             .to_lowercase()
@@ -36,19 +36,19 @@ impl DeviceSecret {
         Self((0..GROUPS).fold(PREFIX.to_owned(), |text, group| text + "-" + &letters[4 * group..][..4]))
     }
 
-    /// `None` if a password does not have this form.
+    /// Parses `password`, returning `None` if it is not in device password format.
     pub(crate) fn parse(password: &str) -> Option<Self> {
         let groups = password.strip_prefix(PREFIX)?.strip_prefix('-')?.split('-');
         groups.map(str::len).eq([4; GROUPS]).then(|| Self(password.to_owned()))
     }
 
-    /// The password, for its user only.
+    /// Returns the plaintext, which must only be shown to its user.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// Id of the device, as in [`DevicePassword::client`].
+    /// Returns the device ID stored in [`DevicePassword::client`].
     #[must_use]
     pub fn client(&self) -> String {
         format!(
@@ -68,11 +68,12 @@ impl DeviceSecret {
 }
 
 impl Authenticator {
-    /// Adds a device with this name and password. `source` is the one at which its user has signed on. A password that
-    /// expires is for a browser, and works with PLAIN only.
+    /// Registers a device and its password, issued through the named backend. Expiring passwords are meant for browsers
+    /// and only work with PLAIN.
     ///
     /// # Errors
-    /// If the account has too many, its access has ended since it was read, or the database fails.
+    /// Fails if the account has too many device passwords, if its access was revoked after `account` was read, or on a
+    /// database error.
     #[crate::boxed]
     pub async fn add_device_password(
         &self,
@@ -107,10 +108,10 @@ impl Authenticator {
         is_added.then_some(()).ok_or(PasswordError::OutdatedLogin)
     }
 
-    /// Whether a client has logged in with a device password that has ended since.
+    /// Returns whether `login` used a device password that is no longer valid.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     pub async fn is_device_revoked(&self, login: &Authenticated) -> Result<bool, StorageError> {
         let Some((account, device)) = login.account_id.zip(login.device.as_ref()) else {
             return Ok(false);
@@ -121,7 +122,7 @@ impl Authenticator {
 }
 
 impl Exchange {
-    /// The valid device passwords of an account. They count while the host has the source that has given them.
+    /// Loads an account's valid device passwords, skipping any whose issuing backend has been removed from the host.
     pub(crate) async fn device_passwords(&self, lookup: &AccountLookup) -> Result<Vec<DevicePassword>, Failure> {
         let Some(found) = &lookup.found else {
             return Ok(Vec::new());
@@ -134,7 +135,7 @@ impl Exchange {
         Ok(devices)
     }
 
-    /// Finishes a login after the client has proved the password of this device.
+    /// Completes a login once the client's device password has been verified.
     pub(crate) async fn device_login(
         &self,
         lookup: &AccountLookup,
@@ -142,7 +143,7 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         self.require_in_source(lookup).await?;
-        // If another source has just taken the account, these credentials are outdated, and no resource is bound.
+        // If another backend has just adopted the account, these credentials are stale and resource binding will fail.
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
         Ok(Authenticated {
             device: Some(device.client),

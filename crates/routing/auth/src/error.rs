@@ -1,4 +1,4 @@
-//! Errors of setting a password.
+//! Errors that can occur when setting a password.
 
 use i18n::{Text, Translatable, text};
 use protocol::sasl::BadPassword;
@@ -7,21 +7,21 @@ use storage::StorageError;
 /// A password could not be set.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PasswordError {
-    /// The text is not valid as a password.
+    /// The string is not a valid password.
     Bad(#[from] BadPassword),
-    /// The password has fewer characters than this.
+    /// The password is shorter than the given number of characters.
     TooShort(usize),
-    /// The password is a common one.
+    /// The password is on the blocklist.
     Common,
-    /// The password is the name of the account.
+    /// The password matches the account name.
     Name,
-    /// The queue for key derivation is full: try again later.
+    /// The key derivation queue is full. The caller may retry later.
     Busy,
     /// The account does not exist, or was deleted.
     NoAccount,
-    /// Somebody else has changed the password since the client's login.
+    /// The password was changed after the client logged in.
     OutdatedLogin,
-    /// The source of accounts with this name has the password.
+    /// The password is managed by the named authentication backend.
     InSource(String),
     /// The database failed.
     Storage(#[from] StorageError),
@@ -37,10 +37,10 @@ impl Translatable for PasswordError {
             }
             Self::Name => text!("the password must not be the same as the account name"),
             Self::Busy => text!("the server is busy checking other passwords; try again later"),
-            Self::NoAccount => text!("there is no such account"),
+            Self::NoAccount => text!("account not found"),
             Self::OutdatedLogin => text!("the password has changed since you logged in; log in again"),
             Self::InSource(source) => {
-                text!("this account belongs to the source {source}: change its password there")
+                text!("this account is managed by {source}; change its password there")
             }
             Self::Storage(error) => error.text(),
         }

@@ -10,35 +10,33 @@ use crate::authenticator::{Inner, count_failure, count_success};
 use crate::token::{OwnedTokenUse, TokenUse};
 use crate::{Authenticated, ConnectionInfo, Step, scram};
 
-/// Maximum size of a client message. Enough for a username, an authorization identity and a password, each of its
-/// maximum length.
+/// Maximum size of a client message. Fits a maximum-length username, authorization identity and password.
 const MESSAGE_MAX_BYTES: usize = 8 * 1024;
 
-/// A SASL exchange that waits for the client's next message.
+/// An in-progress SASL exchange, awaiting the client's next message.
 pub struct Exchange {
     pub(crate) inner: Arc<Inner>,
     pub(crate) connection: ConnectionInfo,
     pub(crate) mechanism: Mechanism,
-    /// The offered mechanisms. SCRAM sends a hash of them, so that the client detects a downgrade (XEP-0474).
+    /// The offered mechanisms. SCRAM sends their hash so that the client can detect a downgrade (XEP-0474).
     pub(crate) offered: Vec<Mechanism>,
     state: State,
 }
 
 enum State {
-    /// Waits for the first message.
+    /// Awaiting the client's first message.
     First(Option<OwnedTokenUse>),
     /// The SCRAM challenge was sent.
     Scram(Box<scram::Challenged>),
-    /// A challenge has told the client of its error. This failure follows.
+    /// An error challenge was sent. The exchange ends with this failure once the client responds.
     Refused(Failure),
-    /// The exchange has ended.
     Ended,
 }
 
-/// Result of a client message that did not fail.
+/// The outcome of a client message that does not fail the exchange immediately.
 pub(crate) enum Progress {
     Challenge(String, Box<scram::Challenged>),
-    /// A challenge, and the failure for any response to it.
+    /// An error challenge, and the failure to send however the client responds.
     Refusal(String, Failure),
     Done(Box<Authenticated>),
 }
@@ -108,7 +106,7 @@ impl Exchange {
 }
 
 impl fmt::Debug for Exchange {
-    /// Leaves out keys: they must not reach a log.
+    /// Omits keys to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Exchange")
             .field("mechanism", &self.mechanism)

@@ -11,7 +11,7 @@ impl Exchange {
         let authzid = external::parse(message)?;
         let accounts = certificate::accounts(&self.connection, &self.inner.settings.load());
         let jid = choose_account(accounts, authzid)?;
-        let username = jid.local().expect("the accounts of a certificate have a localpart");
+        let username = jid.local().expect("certificate accounts always have a localpart");
         let lookup = self.look_up_account(username).await?;
         lookup.found.as_ref().ok_or(Failure::not_authorized())?;
         let change = self.require_in_source(&lookup).await?;
@@ -20,14 +20,16 @@ impl Exchange {
     }
 }
 
-/// The account that the client names, or the certificate's only one.
+/// Selects the account named by `authzid`, or the certificate's only account if there is no `authzid`.
 fn choose_account(mut accounts: Vec<Jid>, authzid: Option<&str>) -> Result<Jid, Failure> {
     let invalid = |text| Failure::new(FailureCondition::InvalidAuthzid, text);
     let Some(authzid) = authzid else {
-        let only = accounts.pop().filter(|_| accounts.is_empty());
-        return only.ok_or_else(|| invalid("the certificate names several accounts: say which"));
+        if accounts.len() != 1 {
+        return Err(invalid("the certificate names multiple accounts; specify which one to use"));
+        }
+        return Ok(accounts.remove(0));
     };
-    let authzid: Jid = authzid.parse().map_err(|_| invalid("this is not an address"))?;
+    let authzid: Jid = authzid.parse().map_err(|_| invalid("the authorization identity is not a valid JID"))?;
     accounts
         .into_iter()
         .find(|jid| *jid == authzid)

@@ -1,4 +1,4 @@
-//! Reports failed logins to administrators: in the log, and as the last failed login of the account in the database.
+//! Reports failed logins to administrators by logging them and storing each account's most recent failure.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use crate::authenticator::Inner;
 use crate::exchange::Exchange;
 use crate::lockout::{Attempt, LoginSource};
 
-/// Interval between writes. Further failures at an account are written together.
+/// Minimum interval between database writes. Failures for the same account are coalesced in the meantime.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// Accounts whose failures are written at a time. Failures at further ones are only in the log.
+/// Maximum number of accounts per batch. Failures for any others are only logged.
 const ACCOUNTS_MAX: usize = 256;
 
-/// Failures that wait for a write.
+/// Maximum number of failures queued for writing.
 pub(crate) const UNWRITTEN_MAX: usize = 10_000;
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "auth_unwritten_failures",
-    subject: "Failed logins that wait to be stored for their accounts",
+    subject: "Failed logins queued for storage",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "They are only in the log.",
+    bounds: &[("node", Bound::Fixed(UNWRITTEN_MAX))],
+    excess: "Further failures are logged but not stored.",
 };
 
 impl Exchange {
@@ -39,7 +39,7 @@ impl Exchange {
 }
 
 impl Inner {
-    /// Reports a failed login. `name` is the localpart that the client has sent.
+    /// Reports a failed login. `name` is the localpart supplied by the client.
     pub(crate) fn report(
         self: &Arc<Self>,
         connection: &ConnectionInfo,
@@ -60,7 +60,7 @@ impl Inner {
         }
     }
 
-    /// Writes a log line. If there are many failures at an account from one address, most of them are left out.
+    /// Logs a failure, rate-limited per account and IP address.
     fn log_failure(&self, connection: &ConnectionInfo, name: &str, reason: LoginFailure) {
         let attempt = Attempt {
             source: LoginSource::new(connection.kind, connection.address),
@@ -69,7 +69,7 @@ impl Inner {
         if !self.lockout.mark_logged(attempt, self.clock.now()) {
             return;
         }
-        // Anything else may be a password that was typed into the wrong field.
+        // Log only valid localparts, since anything else may be a password typed into the wrong field.
         let account = Jid::from_parts(Some(name), &connection.host, None);
         let account = account.map_or_else(|_| "(not an address)".to_owned(), |jid| jid.to_string());
         let (address, login) = (connection.address, connection.kind);
@@ -81,16 +81,16 @@ impl Inner {
 async fn write(inner: Arc<Inner>, batches: Batches<(AccountId, FailedLogin)>) {
     for failures in batches {
         for (account, (login, count)) in by_account(failures) {
-            // The account may have been deleted meanwhile.
+            // The account may have been deleted in the meantime.
             if let Err(error) = inner.storage.failed_logins().add(account, &login, count).await {
-                tracing::debug!(target: "auth", %error, "could not store a failed login");
+                tracing::debug!(target: "auth", %error, "failed to store a login failure");
             }
         }
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }
 
-/// The last failure of each account, and the number of its failures.
+/// Reduces a batch to each account's latest failure and failure count.
 fn by_account(failures: Vec<(AccountId, FailedLogin)>) -> HashMap<AccountId, (FailedLogin, u32)> {
     let mut accounts = HashMap::new();
     for (account, login) in failures {

@@ -1,7 +1,7 @@
-//! Fake salts and keys for accounts that do not exist. An attacker cannot tell them from those of existing accounts.
+//! Fake salts and keys for nonexistent accounts, which prevent account enumeration.
 //!
-//! The keys of existing accounts differ in their iteration counts and the lengths of their salts, for example after an
-//! import. `choose_shapes` has the rule by which missing accounts imitate them.
+//! An attacker must not be able to distinguish fake credentials from real ones. Real keys vary in *shape* (iteration
+//! count and salt length), for example after an import, so `choose_shapes` imitates their distribution.
 
 use std::collections::HashMap;
 
@@ -12,30 +12,30 @@ use storage::{KeyShape, KeyShapeCount};
 use crate::account_lookup::AccountLookup;
 use crate::exchange::Exchange;
 
-/// Salt length of new accounts. XEP-0438 §3.2 requires at least 16 bytes.
+/// Salt length for new keys. XEP-0438 §3.2 requires at least 16 bytes.
 pub(crate) const SALT_BYTES: usize = 16;
-/// Maximum length of a fake salt. Longer ones cannot be imported.
+/// Maximum length of a fake salt, matching the longest salt that can be imported.
 const SALT_MAX_BYTES: usize = 1024;
-/// Salt length of accounts from Prosody, whose salts are UUIDs in text form.
+/// Salt length for accounts imported from Prosody, which uses UUID strings as salts.
 const UUID_BYTES: usize = 36;
-/// Number of missing accounts that imitate existing ones, for each one that imitates a new account.
+/// Ratio of fake accounts that imitate existing accounts to those that imitate a newly created one.
 const IMITATIONS_PER_NEW: u128 = 8;
 
-/// Generates fake salts and keys. The same name always gets the same ones, on every node.
+/// Generates fake salts and keys deterministically, so that every node returns the same values for a name.
 pub(crate) struct FakeCredentials {
     secret: Vec<u8>,
-    /// Shapes of the keys in use, by domain.
+    /// Key shapes in use and their weights, by domain.
     in_use: ArcSwap<HashMap<String, Vec<(Shapes, u64)>>>,
 }
 
-/// Shapes of the keys of one account.
+/// An account's key shape for each hash function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Shapes {
     sha1: Option<KeyShape>,
     sha256: Option<KeyShape>,
 }
 
-/// The fake keys of one name.
+/// Fake SCRAM keys for one username.
 pub(crate) struct FakeKeys {
     pub(crate) hash: Hash,
     iterations: u32,
@@ -44,15 +44,15 @@ pub(crate) struct FakeKeys {
 }
 
 impl Exchange {
-    /// Fake keys for an account that does not exist, or that has no keys for this hash function. Without `hash`, they
-    /// are for the one that PLAIN uses.
+    /// Generates fake keys for an account that does not exist or has no keys for `hash`. If `hash` is `None`, uses the
+    /// hash function that PLAIN would select.
     pub(crate) fn fake_keys(&self, lookup: &AccountLookup, hash: Option<Hash>) -> FakeKeys {
         let (fake, host) = (&self.inner.fake_credentials, &self.connection.host);
         let new = KeyShape {
             iterations: self.inner.settings.load().iterations,
             salt_bytes: SALT_BYTES,
         };
-        // Chosen even if it is not needed, so that the time does not show whether the account exists.
+        // Computed unconditionally so that timing does not reveal whether the account exists.
         let chosen = fake.choose_shapes(host, &lookup.name, new);
         let shapes = if lookup.found.is_some() { Shapes::NONE } else { chosen };
         let hash = hash.unwrap_or_else(|| shapes.preferred());
@@ -61,7 +61,7 @@ impl Exchange {
 }
 
 impl FakeCredentials {
-    /// `secret` is the same on all nodes of a deployment.
+    /// Creates a generator. `secret` must be the same on all nodes.
     pub(crate) fn new(secret: Vec<u8>) -> Self {
         Self {
             secret,
@@ -69,7 +69,7 @@ impl FakeCredentials {
         }
     }
 
-    /// Replaces the shapes of the keys in use.
+    /// Replaces the distribution of key shapes to imitate.
     pub(crate) fn set_shapes_in_use(&self, counts: Vec<KeyShapeCount>) {
         let mut in_use: HashMap<String, Vec<_>> = HashMap::new();
         for count in counts {
@@ -77,7 +77,7 @@ impl FakeCredentials {
                 sha1: count.sha1,
                 sha256: count.sha256,
             };
-            // A power of two: it seldom changes, and with it the choice for a name.
+            // Round up to a power of two so that the weight, and hence the shape chosen for a name, rarely changes.
             let weight = count.accounts.max(1).checked_next_power_of_two().unwrap_or(1 << 63);
             in_use.entry(count.domain).or_default().push((shapes, weight));
         }
@@ -87,14 +87,14 @@ impl FakeCredentials {
         self.in_use.store(in_use.into());
     }
 
-    /// Chooses shapes for the keys of a missing account. `new` is the shape of the keys of a new account.
+    /// Chooses key shapes for a nonexistent account. `new` is the shape that a newly created account would get.
     ///
-    /// One missing account in nine always looks like a new one. The others look like the accounts of their host, in the
-    /// same proportions as these were last counted. So no answer proves that an account exists, even if many accounts
-    /// got new keys since then.
+    /// One name in nine always looks like a newly created account, and the rest follow the host's last measured
+    /// distribution. As a result, no challenge proves that an account exists, even if many accounts have received new
+    /// keys since that measurement.
     ///
-    /// The choice depends on a keyed hash of the name. It is the same on every node and after a restart, and a change of
-    /// the settings changes the keys of a missing account once at most, as a new password does.
+    /// The choice is derived from a keyed hash of the name, so it is stable across nodes and restarts. A settings
+    /// change alters a name's fake keys at most once, just as a password change would.
     fn choose_shapes(&self, host: &str, username: &str, new: KeyShape) -> Shapes {
         let in_use = self.in_use.load();
         let in_use = in_use.get(host).map_or(&[][..], Vec::as_slice);
@@ -102,7 +102,7 @@ impl FakeCredentials {
         let total = existing + existing / IMITATIONS_PER_NEW + 1;
         let name: [&[u8]; 4] = [b"shape\0", host.as_bytes(), b"\0", username.as_bytes()];
         let hash = Hash::Sha256.hmac(&self.secret, &name);
-        let (first, _) = hash.split_first_chunk().expect("a hash has 32 bytes");
+        let (first, _) = hash.split_first_chunk().expect("SHA-256 output is 32 bytes");
         let mut position = (u128::from(u64::from_be_bytes(*first)) * total) >> 64;
         for (shapes, weight) in in_use {
             let weight = u128::from(*weight);
@@ -123,7 +123,7 @@ impl FakeCredentials {
             Hash::Sha256 => b"sha256",
         };
         let iterations = shape.iterations.to_be_bytes();
-        // With the shape, so that another iteration count comes with another salt, as after a change of the password.
+        // Mix in the iteration count so that the salt changes along with it, as it would after a password change.
         let name: [&[u8]; 7] = [
             mechanism,
             b"\0",
@@ -138,7 +138,7 @@ impl FakeCredentials {
             hash,
             iterations: shape.iterations,
             salt: self.salt(&seed, shape.salt_bytes),
-            // No password has this key, because it is not derived from one.
+            // This key is not derived from a password, so no password can match it.
             key: Hash::Sha256.hmac(&self.secret, &[b"key", &seed]),
         }
     }
@@ -160,7 +160,7 @@ impl FakeCredentials {
     }
 }
 
-/// A UUID of version 4 (RFC 9562 §5.4) from at least 16 random bytes.
+/// Formats the first 16 bytes of `random` as a version 4 UUID (RFC 9562 §5.4).
 fn uuid(random: &[u8]) -> String {
     let mut text = String::with_capacity(UUID_BYTES);
     for (index, byte) in random.iter().take(16).enumerate() {
@@ -190,7 +190,7 @@ impl Shapes {
         }
     }
 
-    /// The hash function whose keys PLAIN compares.
+    /// Returns the hash function that PLAIN verifies passwords with.
     fn preferred(&self) -> Hash {
         if self.sha256.is_none() && self.sha1.is_some() {
             Hash::Sha1
@@ -232,14 +232,14 @@ mod tests {
         }
     }
 
-    /// Fake credentials at a host with these accounts.
+    /// Creates a generator for a host with the given key shape distribution.
     fn fake(counts: &[KeyShapeCount]) -> FakeCredentials {
         let fake = FakeCredentials::new(b"secret".to_vec());
         fake.set_shapes_in_use(counts.to_vec());
         fake
     }
 
-    /// The shapes of a thousand missing accounts, where new accounts have this one.
+    /// Returns the shapes chosen for 1,000 nonexistent accounts.
     fn chosen(fake: &FakeCredentials, new: KeyShape) -> Vec<Shapes> {
         let names = (0..1_000).map(|number| format!("user{number}"));
         names.map(|name| fake.choose_shapes(HOST, &name, new)).collect()
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn salts_like_those_of_prosody_are_uuids() {
         let keys = fake(&[]).keys(Hash::Sha1, HOST, "romeo", shape(10_000, UUID_BYTES));
-        let salt = String::from_utf8(keys.salt).expect("a UUID is text");
+        let salt = String::from_utf8(keys.salt).expect("UUIDs are ASCII");
         let lengths: Vec<_> = salt.split('-').map(str::len).collect();
         assert_eq!(lengths, [8, 4, 4, 4, 12], "{salt}");
         assert_eq!(salt.as_bytes()[14], b'4', "{salt}");
@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(
             before,
             chosen(&fake(&reordered), NEW),
-            "another node may read them in another order"
+            "the choice must not depend on row order"
         );
     }
 

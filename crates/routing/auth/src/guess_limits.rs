@@ -1,4 +1,4 @@
-//! Limits on guesses during a login: refusal, delay and counting. The rules are in `lockout/`.
+//! Applies the brute-force limits defined in `lockout` to an exchange by counting, delaying and rejecting attempts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::exchange::Exchange;
 use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource, is_exempt};
 use crate::scram::keys_for;
 
-/// Time after its creation in which an account from an import or a directory may still be moving in: 30 days.
+/// How long after its creation an imported or backend-provisioned account can still count as migrating.
 const MOVING_IN_TIME: Duration = storage::days(30);
 
-/// Concurrent password checks for one account from one address.
+/// Maximum concurrent password checks per account and IP address.
 const CONCURRENT_MAX: usize = 4;
-/// Longest wait for a slot.
+/// Maximum time to wait for a slot.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) const CONCURRENT_GUESSES: Limit = Limit {
@@ -27,18 +27,19 @@ pub(crate) const CONCURRENT_GUESSES: Limit = Limit {
     subject: "Concurrent password checks",
     unit: Unit::Count,
     bounds: &[("account, from one IP address", Bound::Fixed(CONCURRENT_MAX))],
-    excess: "They wait, and are refused if the limit on wrong passwords is reached meanwhile.",
+    excess: "Further checks wait, and are rejected if the wrong password limit is reached in the meantime.",
 };
 
 pub(crate) const FIRST_LOGINS: Limit = Limit {
     name: "auth_first_logins",
-    subject: "Concurrent password checks for accounts that have not logged in from the address before",
+    subject: "Concurrent password checks for accounts with no previous login from the IP address",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
-    excess: "They wait, and are refused if the address is blocked meanwhile.",
+    excess: "Further checks wait, and are rejected if the IP address is blocked in the meantime.",
 };
 
-/// Password checks in progress. The lockout counts only finished ones, so concurrent guesses would bypass it.
+/// Bounds in-flight password checks. The lockout only counts completed checks, so concurrent guesses could otherwise
+/// bypass it.
 pub(crate) struct GuessSlots {
     accounts: Budget<Attempt>,
     addresses: Budget<LoginSource>,
@@ -54,7 +55,7 @@ impl GuessSlots {
 }
 
 impl Exchange {
-    /// Reserves one guess at an account. Hold the permit until the outcome has been counted.
+    /// Reserves one password attempt for an account. Hold the permit until the outcome has been recorded.
     pub(crate) async fn reserve_guess(&self, lookup: &AccountLookup) -> Result<Permit<Attempt>, Failure> {
         let inner = &self.inner;
         let attempt = self.attempt(lookup);
@@ -71,7 +72,7 @@ impl Exchange {
             if left() >= CONCURRENT_MAX {
                 return slot;
             }
-            // Close to the limit, guesses run one at a time.
+            // Near the limit, take every slot so that guesses are serialized.
             drop(slot);
             inner.guess_slots.accounts.take(attempt, CONCURRENT_MAX).await
         };
@@ -84,7 +85,7 @@ impl Exchange {
         Ok(slot)
     }
 
-    /// Bounds password spraying: the expensive checks that can still be in progress when their address gets blocked.
+    /// Limits password spraying by bounding how many expensive checks can be in flight when an IP address gets blocked.
     pub(crate) async fn reserve_first_login(
         &self,
         lookup: &AccountLookup,
@@ -103,7 +104,7 @@ impl Exchange {
         Ok(Some(slot))
     }
 
-    /// Fails if the account is blocked for the client's address.
+    /// Fails if the client's IP address is blocked from logging in to this account.
     pub(crate) fn check_block(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
@@ -115,8 +116,7 @@ impl Exchange {
         }
     }
 
-    /// Delays the check of a password if the account was guessed at from the client's address; otherwise returns at
-    /// once.
+    /// Delays the password check if the client's IP address is throttled for this account.
     async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<(), Failure> {
         let now = self.inner.clock.now();
         let turn = self
@@ -131,12 +131,13 @@ impl Exchange {
         Ok(())
     }
 
-    /// Counts a wrong password. Returns the same failure for every cause, so that an attacker learns nothing more.
+    /// Records a wrong password. The returned failure is the same for every cause, so it reveals nothing to an
+    /// attacker.
     pub(crate) fn fail(&self, lookup: &AccountLookup, guess: Guess<'_>) -> Failure {
         self.fail_because(lookup, guess, self.reason(lookup))
     }
 
-    /// The same, with the reason that administrators see.
+    /// Like `fail`, but with an explicit reason to show to administrators.
     pub(crate) fn fail_because(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.report(lookup, reason);
@@ -148,9 +149,10 @@ impl Exchange {
                 .login
                 .moving_in_since
                 .is_some_and(|since| self.inner.clock.now() - MOVING_IN_TIME < since),
-            // A source knows the name, and the first login will create the account.
+            // The user exists in a backend, and their first successful login will create the account.
             None => reason == LoginFailure::WrongPassword,
         };
+
         let lockout = &self.inner.lockout;
         // A SCRAM proof is cheap to check, and each new stream already counts as a new guess.
         if matches!(guess, Guess::Secret(_)) {
@@ -158,14 +160,15 @@ impl Exchange {
         }
         let alarm = lockout.record_failed_login(attempt, (account, is_moving_in), guess, now, &settings);
         if alarm.is_address_blocked {
-            tracing::warn!(target: "auth", %address, "failed logins to many accounts; address blocked temporarily");
+            tracing::warn!(target: "auth", %address, "failed logins to too many accounts; IP address blocked temporarily");
             base::metrics::AUTH_ADDRESS_BLOCKS.increment();
         }
         if alarm.is_account_delayed {
-            tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing against an account; tries from this address are delayed");
+            tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing detected; delaying logins to the account from this IP address");
             base::metrics::AUTH_ACCOUNT_DELAYS.increment();
         }
-        // An account that has logged in from a blocked address may still be tried there. The answer must not show that.
+        // Accounts with a previous login from a blocked IP address can still be tried from it. The response must not
+        // reveal which accounts those are.
         if is_blocked {
             address_blocked()
         } else {
@@ -173,7 +176,7 @@ impl Exchange {
         }
     }
 
-    /// Reason why the password was not accepted.
+    /// Determines why the password was rejected.
     fn reason(&self, lookup: &AccountLookup) -> LoginFailure {
         let Some(found) = &lookup.found else {
             return LoginFailure::NoAccount;
@@ -190,7 +193,8 @@ impl Exchange {
         }
     }
 
-    /// The client's end of the connection. All failures on it count once if the password is not known.
+    /// Identifies a guess by the client's socket address, for mechanisms that do not reveal the password. All such
+    /// failures on one connection count once.
     pub(crate) fn guess_of_stream(&self) -> Guess<'static> {
         Guess::Stream(SocketAddr::new(self.connection.address, self.connection.port))
     }

@@ -1,5 +1,5 @@
-//! Tokens of invitations. Whoever has the link with the token may create an account, add a contact or set a new
-//! password, as the invitation says. The database has only their hashes.
+//! Invitation tokens. Depending on the invitation, a token lets its bearer create an account, add a contact or set a
+//! new password. Only token hashes are stored in the database.
 
 use std::fmt;
 
@@ -7,35 +7,34 @@ use sha2::{Digest, Sha256};
 
 use crate::{Random, random};
 
-/// Token of an invitation.
+/// The secret part of an invitation link.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InvitationToken(String);
 
 impl InvitationToken {
-    /// Length of a token in characters: 128 bits.
+    /// Token length in hex digits (128 bits).
     pub const CHARS: usize = 32;
 
-    /// Creates a token that nobody can guess. It has only letters and digits, because it is part of links (XEP-0401
-    /// §5.1).
+    /// Generates an unguessable token. Tokens are alphanumeric because they are embedded in links (XEP-0401 §5.1).
     #[must_use]
     pub fn generate(random: &dyn Random) -> Self {
         Self(format!("{:032x}", u128::from_be_bytes(random::bytes(random))))
     }
 
-    /// Parses a token; `None` if no token looks like that.
+    /// Parses a token, returning `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         (text.len() == Self::CHARS && text.bytes().all(is_digit)).then(|| Self(text.to_owned()))
     }
 
-    /// The token as text, for the link.
+    /// Returns the plaintext token for use in a link.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// Hash for the database.
+    /// Returns the SHA-256 hash under which the token is stored.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         Sha256::digest(self.0.as_bytes()).into()

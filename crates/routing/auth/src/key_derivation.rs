@@ -1,4 +1,5 @@
-//! PBKDF2 on blocking threads. It takes milliseconds of CPU time by design, so it must not block the async tasks.
+//! Runs PBKDF2 on blocking threads, since it takes milliseconds of CPU time by design and would stall the async
+//! runtime.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,30 +9,31 @@ use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
 
-/// Number of addresses that it takes to fill the queue.
+/// Minimum number of IP addresses needed to fill the queue.
 const SHARES: usize = 16;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "auth_password_queue",
-    subject: "Passwords that wait to be hashed",
+    subject: "Passwords queued for hashing",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Property("sasl.password_queue"))],
+    bounds: &[("node", Bound::Property("sasl.password_queue"))],
     excess: "The client is told to try again later.",
 };
 
 pub(crate) const QUEUE_SHARE: Limit = Limit {
     name: "auth_password_share",
-    subject: "Passwords from one address in the hashing queue",
+    subject: "Passwords in the hashing queue from one IP address",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::PartOf("sasl.password_queue", SHARES))],
-    excess: "They wait outside the queue.",
+    excess: "Further passwords wait outside the queue.",
 };
 
-/// Derives keys from passwords: one at a time per core, with a bounded queue. A flood of PLAIN logins thus slows down
-/// only other PLAIN logins.
+/// Runs at most one key derivation per core, with a bounded queue, so that a flood of PLAIN logins only slows down
+/// other PLAIN logins.
 pub(crate) struct KeyDerivationPool {
     cores: Arc<Semaphore>,
     waiting: AtomicUsize,
+    /// Per-IP quotas for queue slots.
     shares: Budget<Option<IpAddr>>,
 }
 
@@ -39,7 +41,7 @@ pub(crate) struct KeyDerivationPool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Busy;
 
-/// Parameters for one key.
+/// PBKDF2 parameters for one derivation.
 pub(crate) struct KeyDerivationParams {
     pub(crate) hash: Hash,
     pub(crate) salt: Vec<u8>,
@@ -56,8 +58,10 @@ impl KeyDerivationPool {
         }
     }
 
-    /// Derives the keys of a prepared password, one for each entry of `params`. At most `queue` callers wait. If this
-    /// is cancelled, no further key is derived, and the core stays occupied until the present one is done.
+    /// Derives keys from a prepared password for each entry in `params`. At most `queue` callers can wait.
+    ///
+    /// If the future is canceled, the remaining derivations are skipped, but the core stays occupied until the current
+    /// one finishes.
     pub(crate) async fn derive(
         &self,
         password: &str,
@@ -71,8 +75,9 @@ impl KeyDerivationPool {
         let core = Arc::clone(&self.cores).acquire_owned().await;
         let core = core.expect("the semaphore is never closed");
         drop(slot);
+
         let password: Arc<str> = password.into();
-        // Dropped with this future.
+        // Dropped with this future, which signals cancellation to the blocking task.
         let caller = Arc::new(());
         let waiting = Arc::downgrade(&caller);
         let work = move || {
@@ -95,7 +100,7 @@ impl KeyDerivationParams {
     }
 }
 
-/// A slot in the queue. Dropping it frees the slot, also when the caller gives up waiting.
+/// A queue slot that is released on drop, including when the caller is canceled.
 struct QueueSlot<'a>(&'a AtomicUsize);
 
 impl<'a> QueueSlot<'a> {
@@ -129,7 +134,7 @@ mod tests {
     async fn a_full_queue_rejects_new_passwords_and_serves_the_waiting_ones() {
         const QUEUE: usize = 2;
         let pool = Arc::new(KeyDerivationPool::new());
-        let cores = u32::try_from(pool.cores.available_permits()).expect("there are few cores");
+        let cores = u32::try_from(pool.cores.available_permits()).expect("the core count fits in a u32");
         let busy = pool.cores.acquire_many(cores).await;
         let mut tasks = tokio::task::JoinSet::new();
         for client in 0..5_u8 {
@@ -148,7 +153,7 @@ mod tests {
         assert_eq!(served, QUEUE);
         assert!(
             pool.derive("pencil", params(1), QUEUE).await.is_ok(),
-            "the queue is empty again"
+            "the queue should have drained"
         );
     }
 
@@ -161,7 +166,7 @@ mod tests {
         assert!(poll.is_pending());
         drop(abandoned);
         assert_eq!(pool.cores.available_permits(), cores - 1);
-        let all = u32::try_from(cores).expect("there are few cores");
+        let all = u32::try_from(cores).expect("the core count fits in a u32");
         assert!(pool.cores.acquire_many(all).await.is_ok());
     }
 }

@@ -1,39 +1,31 @@
-//! Authentication: SASL logins against the accounts in the database, and the keys and tokens for them.
+//! SASL authentication, credential management and admission control.
 //!
-//! A [`ConnectionInfo`] describes a connection. [`Authenticator::offered`] lists the mechanisms for it, and
-//! [`Authenticator::start`] starts an exchange. That costs one database read and, for SCRAM, microseconds of CPU time:
+//! Given a [`ConnectionInfo`], [`Authenticator::offered`] lists the available mechanisms and [`Authenticator::start`]
+//! begins an exchange. A login costs one database read and, with SCRAM, microseconds of CPU time:
 //!
 //! ```text
 //! let mut step = authenticator.start(&connection, mechanism, initial_response).await;
 //! loop {
 //!     step = match step {
-//!         Step::Challenge(data, exchange) => exchange.respond(&answer_to(data)).await,
+//!         Step::Challenge(data, exchange) => exchange.respond(&reply_to(data)).await,
 //!         Step::Success(authenticated) => …,
 //!         Step::Failure(failure) => …,
 //!     }
 //! }
 //! ```
 //!
-//! To abandon an exchange, drop it. This crate knows nothing about stanza routing.
+//! Dropping an exchange aborts it. This crate is independent of stanza routing.
 //!
-//! | topic | module |
-//! |---|---|
-//! | entry points, barriers and grants | [`admission`] |
-//! | mechanisms offered on a connection | `authenticator` |
-//! | the mechanisms | `scram`, `plain`, `external` with `certificate`, `anonymous`, `token`, `oauth_bearer` |
-//! | steps that all mechanisms share: account lookup, authorization | `account_lookup` |
-//! | use of the login cache in `storage`: only from addresses that logged in before | `account_lookup`, `lockout/` |
-//! | limits on password guessing | `lockout/`, `guess_limits`, `component` |
-//! | accounts of sources, such as an LDAP directory | `sources` |
-//! | passwords for one device | `device_password` |
-//! | the login of the self-test | `self_test` |
-//! | tokens of invitations | `invitation` |
-//! | reasons of failed logins, for administrators | `failure_report`, `unoffered` |
-//! | protection against account enumeration | `fake_credentials` |
-//! | passwords and their keys | `passwords`, `key_derivation`, `upgrade` |
-//! | rules for new passwords | `password_rules` |
-//! | names that new accounts cannot have | `new_names` |
-//! | accounts that people create themselves | `registration` |
+//! - Access checks for every entry point: [`admission`]
+//! - Mechanism selection: `authenticator`
+//! - Mechanisms: `scram`, `plain`, `external`, `anonymous`, `token`, `oauth_bearer` and `self_test`
+//! - Account lookup, login caching and authorization: `account_lookup`
+//! - Brute-force protection: `lockout`, `guess_limits` and `component`
+//! - Account enumeration protection: `fake_credentials`
+//! - Authentication backends such as LDAP: `backends`
+//! - Passwords and SCRAM keys: `passwords`, `password_rules`, `device_password`, `key_derivation` and `upgrade`
+//! - Self-registration: `registration`, `invitation` and `reserved_names`
+//! - Failed login reporting: `failure_report` and `unoffered`
 
 mod account_lookup;
 pub mod admission;
@@ -71,7 +63,7 @@ pub mod totp;
 mod unoffered;
 mod upgrade;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use authenticator::Authenticator;
@@ -108,7 +100,7 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &registration::WAITING,
 ];
 
-/// XEPs about logins.
+/// Authentication XEPs implemented by this crate.
 pub const XEPS: &[Xep] = &[
     Xep(175, "1.2"),
     Xep(178, "1.2"),

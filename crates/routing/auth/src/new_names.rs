@@ -1,11 +1,11 @@
-//! Names that new accounts cannot have.
+//! Usernames that cannot be self-registered.
 
 use storage::skeleton;
 
 use crate::{Authenticator, Settings};
 
-/// Default of [`Settings::reserved_names`](crate::Settings::reserved_names): the mailboxes of RFC 2142, and others that
-/// seem to belong to the server.
+/// Default for [`Settings::reserved_names`](crate::Settings::reserved_names): the RFC 2142 mailboxes, plus other
+/// official-looking names.
 pub(crate) const RESERVED: [&str; 34] = [
     "abuse",
     "admin",
@@ -44,8 +44,8 @@ pub(crate) const RESERVED: [&str; 34] = [
 ];
 
 impl Authenticator {
-    /// Returns `true` if people cannot choose this name for their new account, because it is reserved or looks like a
-    /// reserved one. Administrators can.
+    /// Returns `true` if `localpart` is a reserved name or a lookalike of one. Only administrators can assign such
+    /// names.
     #[must_use]
     pub fn is_reserved_name(&self, localpart: &str) -> bool {
         self.settings().is_reserved_name(localpart)
@@ -53,7 +53,7 @@ impl Authenticator {
 }
 
 impl Settings {
-    /// Whether a prepared localpart is one of [`Self::reserved_names`], or looks like one (UTS #39).
+    /// Returns whether a prepared localpart matches or is confusable with one of [`Self::reserved_names`] (UTS #39).
     #[must_use]
     pub fn is_reserved_name(&self, localpart: &str) -> bool {
         let wanted = skeleton(localpart);

@@ -1,4 +1,4 @@
-//! XEP-0493: OAuth Client Login. A client logs in with a token of an issuer (JWT), by OAUTHBEARER or as its password.
+//! OAuth Client Login (XEP-0493). Clients present a JWT bearer token, either via OAUTHBEARER or as their password.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use protocol::sasl::{Failure, FailureCondition, Mechanism, oauth_bearer};
@@ -18,20 +18,20 @@ impl Exchange {
             let jid = sources.name_in_token(host, message.token)?;
             let lookup = self.look_up_account(jid.local().unwrap_or_default()).await?;
             self.check_block(&lookup)?;
-            // Libraries for mail send the name without the domain.
+            // Email SASL libraries send the username without its domain.
             let authzid = message.authzid.as_deref().filter(|name| *name != lookup.name);
             self.bearer_login(&lookup, message.token, authzid).await
         };
         match login.await {
             Ok(authenticated) => Ok(Progress::Done(Box::new(authenticated))),
-            // The client should keep its token.
+            // Skip the error challenge so that the client keeps its token.
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Err(failure),
-            // RFC 7628 §3.2.2: a challenge has the error. The failure follows the client's response.
+            // RFC 7628 §3.2.2: send the error as a challenge, and fail once the client responds.
             Err(failure) => Ok(Progress::Refusal(sources.token_challenge(host), failure)),
         }
     }
 
-    /// Checks a token for the account of `lookup`.
+    /// Verifies a bearer token for the account in `lookup`.
     pub(crate) async fn bearer_login(
         &self,
         lookup: &AccountLookup,
@@ -60,7 +60,7 @@ impl Exchange {
     }
 }
 
-/// Whether a password has the form of a JWT (RFC 7519 §7.2).
+/// Returns whether `password` is structured like a JWT (RFC 7519 §7.2).
 pub(crate) fn is_token(password: &str) -> bool {
     let mut parts = password.split('.');
     let header = URL_SAFE_NO_PAD.decode(parts.next().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Rules for the passwords that people choose. Passwords of imported accounts are not checked.
+//! Policy for user-chosen passwords. Imported passwords are exempt.
 
 use base::settings::{Check, Properties, StaticText};
 use std::sync::Arc;
@@ -8,25 +8,25 @@ use crate::{Authenticator, PasswordError};
 /// Rules for new passwords.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PasswordRules {
-    /// New passwords with fewer characters than this are refused.
+    /// New passwords with fewer characters than this are rejected.
     #[property("passwords.min_length", "Minimum password length", range = 1..=100)]
     #[effects(none)]
     #[default(8)]
     pub min_length: usize,
-    /// An administrator's new password needs at least this many characters. It also must not be a refused password with
-    /// digits or symbols added before or after it.
+    /// New administrator passwords must have at least this many characters. They also must not be a blocklisted
+    /// password with digits or symbols added to either end.
     #[property("passwords.admin_min_length", "Minimum password length for administrators", range = 8..=100)]
     #[effects(LastingAccess)]
     #[default(12)]
     pub admin_min_length: usize,
-    /// Nobody can choose these passwords, in upper or lower case. The default list contains the most common passwords.
-    #[property("passwords.blocklist", "Refused passwords", list = PASSWORDS)]
+    /// These passwords cannot be chosen, regardless of case. The default list contains the most common passwords.
+    #[property("passwords.blocklist", "Password blocklist", list = PASSWORDS)]
     #[effects(none)]
     #[default(COMMON.map(str::to_owned).into())]
     pub refused: Vec<String>,
 }
 
-/// The most common passwords that are long enough for the default rules. Attackers try them first.
+/// The most common passwords that meet the default minimum length, which attackers try first.
 const COMMON: [&str; 44] = [
     "00000000",
     "11111111",
@@ -79,8 +79,8 @@ impl PasswordRules {
         self.min_length.max(self.admin_min_length)
     }
 
-    /// Checks the password of the account with this localpart. An administrator's password must not even consist of a
-    /// refused one between digits and signs.
+    /// Validates a password for the account with localpart `name`. For administrators, the blocklist check also ignores
+    /// leading and trailing digits and symbols.
     fn check(&self, name: &str, password: &str, is_administrator: bool) -> Result<(), PasswordError> {
         let min = if is_administrator {
             self.min_length_of_administrators()
@@ -95,7 +95,7 @@ impl PasswordRules {
         if word == name {
             return Err(PasswordError::Name);
         }
-        let is_refused = |text: &str| self.refused.iter().any(|refused| refused.to_lowercase() == text);
+        let is_refused = |text: &str| self.refused.iter().any(|entry| entry.to_lowercase() == text);
         if is_refused(&folded) || is_administrator && is_refused(word) {
             return Err(PasswordError::Common);
         }
@@ -104,12 +104,12 @@ impl PasswordRules {
 }
 
 impl Authenticator {
-    /// Sets the rules for new passwords. Before the first call, every valid password is allowed.
+    /// Sets the rules for new passwords. Until this is called, any valid password is allowed.
     pub fn set_password_rules(&self, rules: PasswordRules) {
         self.inner.password_rules.store(Some(Arc::new(rules)));
     }
 
-    /// Minimum number of characters of an administrator's password.
+    /// Returns the minimum length of an administrator password, in characters.
     #[must_use]
     pub fn admin_password_min_length(&self) -> usize {
         match &*self.inner.password_rules.load() {
@@ -118,10 +118,10 @@ impl Authenticator {
         }
     }
 
-    /// Checks a password that somebody chooses for the account with this localpart.
+    /// Validates a new password for the account with localpart `name`.
     ///
     /// # Errors
-    /// If the rules do not allow it.
+    /// Fails if the password violates the rules.
     pub fn check_new_password(&self, name: &str, password: &str, is_administrator: bool) -> Result<(), PasswordError> {
         match &*self.inner.password_rules.load() {
             Some(rules) => rules.check(name, password, is_administrator),
@@ -160,7 +160,7 @@ mod tests {
             ("juliet-2026!", NAME, NAME),
             ("wherefore", "allowed", SHORT_FOR_ADMINISTRATORS),
             ("wherefore art thou", "allowed", "allowed"),
-            // Without letters.
+            // No alphabetic characters.
             ("7391-5528-0046", "allowed", "allowed"),
         ] {
             assert_eq!(refusal(password, false), for_users, "{password:?}");

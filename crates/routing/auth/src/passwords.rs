@@ -15,11 +15,11 @@ use crate::upgrade::scram_keys;
 use crate::{PasswordError, Upgrade, random};
 
 impl Authenticator {
-    /// Derives the SCRAM keys of a new password, for [`Accounts::create`](storage::Accounts::create). Takes
-    /// milliseconds of CPU time: PBKDF2 runs once for each hash function.
+    /// Derives SCRAM keys from a new password, for use with [`Accounts::create`](storage::Accounts::create). This runs
+    /// PBKDF2 once per hash function and takes milliseconds of CPU time.
     ///
     /// # Errors
-    /// If the password is not valid, or the queue for key derivation is full.
+    /// Fails if the password is invalid or the key derivation queue is full.
     #[crate::boxed]
     pub async fn make_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
         let password = saslprep(password)?;
@@ -29,10 +29,10 @@ impl Authenticator {
             .map_err(|Busy| PasswordError::Busy)
     }
 
-    /// Like [`Self::make_credentials`], for a password that another server has accepted. It may have any characters.
+    /// Like [`Self::make_credentials`], but for an imported password, which may contain any characters.
     ///
     /// # Errors
-    /// If the password is empty or too long, or the queue for key derivation is full.
+    /// Fails if the password is empty or too long, or the key derivation queue is full.
     #[crate::boxed]
     pub async fn import_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
         let Some(password) = crate::plain::forms_of(password).into_iter().next() else {
@@ -42,11 +42,11 @@ impl Authenticator {
         credentials.map_err(|Busy| PasswordError::Busy)
     }
 
-    /// Changes an account's password. Revokes all its tokens: somebody who knew the old password must not keep access.
+    /// Changes an account's password and revokes all its tokens, so that anyone who knew the old password loses access.
     ///
     /// # Errors
-    /// If the password is not valid, the account does not exist or has its password at a source, the queue is full,
-    /// or the database fails.
+    /// Fails if the password is invalid, the account does not exist or is managed by a backend, the key derivation
+    /// queue is full, or a database error occurs.
     #[crate::boxed]
     pub async fn change_password(&self, account: AccountId, password: &str) -> Result<(), PasswordError> {
         self.require_own_password(account).await?;
@@ -58,12 +58,12 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Changes an account's password with a link whose token has this hash, as [`change_password`](Self::change_password)
-    /// does. Returns `false` if the link does not exist any more: it can be used once.
+    /// Like [`change_password`](Self::change_password), but redeems the single-use reset link identified by
+    /// `token_hash`. Returns `false` if the link no longer exists.
     ///
     /// # Errors
-    /// If the password is not valid, the account has its password at a source, the queue is full, or the database
-    /// fails.
+    /// Fails if the password is invalid, the account is managed by a backend, the key derivation queue is full, or a
+    /// database error occurs.
     #[crate::boxed]
     pub async fn change_password_with_link(
         &self,
@@ -79,11 +79,12 @@ impl Authenticator {
         Ok(changed.await?)
     }
 
-    /// Changes the password of a client that has logged in with this version of the account's credentials. Returns the
-    /// new version. Only the client's `device` keeps its push registrations.
+    /// Changes the password for a client that logged in at `credentials_version`, and returns the new version. Only the
+    /// client's own `device` keeps its push registrations.
     ///
     /// # Errors
-    /// As [`change_password`](Self::change_password), and if the password was changed since that login.
+    /// See [`change_password`](Self::change_password). Also fails if the password has changed since the client logged
+    /// in.
     #[crate::boxed]
     pub async fn change_own_password(
         &self,
@@ -101,8 +102,10 @@ impl Authenticator {
 }
 
 impl Inner {
-    /// Key upgrades to run at this login. None during a database outage: the write would fail, after evicting the
-    /// account from the cache that serves its logins.
+    /// Returns the key upgrades to run during this login.
+    ///
+    /// Upgrades are skipped during a database outage, because the failed write would evict the account from the cache
+    /// that is serving its logins.
     pub(crate) fn due_upgrades(&self, credentials: &Credentials) -> Vec<Upgrade> {
         if self.storage.is_away() {
             return Vec::new();
@@ -110,14 +113,14 @@ impl Inner {
         Upgrade::due(credentials, &self.settings.load())
     }
 
-    /// Derives keys. With `like`, they get the salts and iteration counts of those.
+    /// Derives SCRAM keys, reusing the salts and iteration counts from `template` if one is given.
     pub(crate) async fn make_credentials(
         &self,
         password: &str,
         like: Option<&Credentials>,
     ) -> Result<Credentials, Busy> {
         let settings = self.settings.load_full();
-        let shapes = [Hash::Sha1, Hash::Sha256].map(|hash| match like.and_then(|like| keys_for(hash, like)) {
+        let shapes = [Hash::Sha1, Hash::Sha256].map(|hash| match like.and_then(|existing| keys_for(hash, existing)) {
             Some(keys) => (hash, keys.salt.clone(), keys.iterations),
             // XEP-0438 §3.2: each mechanism has its own salt.
             None => (
@@ -145,8 +148,8 @@ impl Inner {
 }
 
 impl Exchange {
-    /// Derives new keys in the background if the account's keys are missing or have too few iterations. The password
-    /// must have been checked.
+    /// Derives new keys in the background if the account's keys are missing or have too few iterations. The caller must
+    /// already have verified `password`.
     pub(crate) fn upgrade_keys(&self, found: &FoundAccount, password: &str) {
         if self.inner.due_upgrades(&found.login.credentials).is_empty() {
             return;
@@ -162,13 +165,13 @@ impl Exchange {
             if inner.storage.is_away() {
                 return;
             }
-            // If the password was changed in the meantime, this changes nothing.
+            // This is a no-op if the password has changed in the meantime.
             let upgraded = inner
                 .storage
                 .accounts()
                 .upgrade_credentials(account, &old, &credentials);
             if let Err(error) = upgraded.await {
-                tracing::warn!(target: "auth", %error, "could not store stronger SCRAM keys for an account");
+                tracing::warn!(target: "auth", %error, "failed to store upgraded SCRAM keys");
             }
         });
     }

@@ -15,9 +15,9 @@ use crate::lockout::Guess;
 use crate::oauth_bearer::is_token;
 use crate::{Authenticated, Decision, DeviceSecret, LoginKind, Proof, scram};
 
-/// The forms of a password that keys may have been derived from, the prepared one first.
+/// Returns the variants of a password that stored keys may have been derived from, starting with the SASLprep form.
 ///
-/// COMPAT(Openfire, 5.1): it derives keys without SASLprep, and allows characters that SASLprep forbids.
+/// COMPAT(Openfire, 5.1): Openfire derives keys without SASLprep and allows characters that SASLprep forbids.
 pub(crate) fn forms_of(password: &str) -> Vec<Cow<'_, str>> {
     match saslprep(password) {
         Ok(prepared) if prepared == password => vec![prepared],
@@ -31,33 +31,36 @@ impl Exchange {
     pub(crate) async fn plain(&self, message: &[u8]) -> Result<Authenticated, Failure> {
         let message = plain::Message::parse(message)?;
         let lookup = self.look_up_account(message.authcid).await?;
-        // Before the key is derived: that takes milliseconds of CPU time.
+        // Check this before key derivation, which takes milliseconds of CPU time.
         self.check_block(&lookup)?;
         let guess = Guess::Secret(message.password);
         let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
-        // Tokens and device passwords are for chat only. They do not open the console.
+
+        // Bearer tokens and device passwords are only valid for chat, not for the admin console.
         let needs = self.inner.source_needs(&self.connection.host);
         let is_chat = self.connection.kind == LoginKind::Xmpp;
-        if is_chat && needs.is_some_and(|needs| needs.takes_tokens) && is_token(message.password) {
+        if is_chat && needs.is_some_and(|required| required.takes_tokens) && is_token(message.password) {
             return self.bearer_login(&lookup, message.password, authzid).await;
         }
-        // A source must not get the guesses above the limit: it may lock its account for them.
+
+        // Guesses beyond the limit must not reach a backend, which might lock the account in response.
         let _guess = self.reserve_guess(&lookup).await?;
-        if let Some(secret) = DeviceSecret::parse(message.password).filter(|_| is_chat) {
+        if is_chat && let Some(secret) = DeviceSecret::parse(message.password) {
             let devices = self.device_passwords(&lookup).await?;
             let device = devices.into_iter().find(|device| secret.is_for(device));
-            // No source sees it: a phone that repeats a revoked one would lock its user out there. On a host without
-            // sources, it may be the account's own password.
+            // Never forward a device password to a backend, where a phone retrying a revoked one would lock out its
+            // user. On hosts without backends, fall through, since it may be the account password.
             if device.is_some() || needs.is_some() {
                 return self
                     .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
                     .await;
             }
         }
+
         let _first_login = self.reserve_first_login(&lookup).await?;
         let began = Instant::now();
         let login = self.password_login(&lookup, message.password, authzid).await;
-        if login.is_err() && needs.is_some_and(|needs| needs.sees_passwords) {
+        if login.is_err() && needs.is_some_and(|required| required.sees_passwords) {
             self.inner.refusal_time.wait(began).await;
         }
         login
@@ -70,7 +73,7 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         let (guess, began) = (Guess::Secret(password), Instant::now());
-        // Without SASLprep, because other systems have hashed the password as it was typed.
+        // Skip SASLprep, because external systems hash the password exactly as typed.
         let decision = self
             .decide(lookup, Proof::Password(password, self.connection.address))
             .await;
@@ -85,7 +88,7 @@ impl Exchange {
                     }
                 }
             }
-            // A name that no source has costs this time, too.
+            // Derive a key anyway, to match the timing for names that no backend knows.
             Decision::Refused(_) => drop(self.is_correct_password(lookup, "-").await?),
             _ => {}
         }
@@ -95,7 +98,8 @@ impl Exchange {
         ) {
             self.inner.refusal_time.note(began);
         }
-        // Other logins from the same address may have failed meanwhile.
+
+        // Concurrent failures may have blocked this IP address in the meantime.
         self.check_block(lookup)?;
         let found = match (decision, correct.zip(lookup.found.clone())) {
             (Decision::Accepted(change), _) => self.account_after(lookup, change).await?,
@@ -109,8 +113,8 @@ impl Exchange {
         self.authorize(lookup, found, authzid)
     }
 
-    /// Checks the password against the account's keys. Takes the same time if the account does not exist: as long as
-    /// for some other account of the host.
+    /// Verifies a password against the account's keys. Nonexistent accounts use fake keys, so the check takes as long
+    /// as it would for a real account on the host.
     pub(crate) async fn is_correct_password(&self, lookup: &AccountLookup, password: &str) -> Result<bool, Failure> {
         let settings = self.inner.settings.load_full();
         let keys = lookup.found.as_ref().and_then(|found| {

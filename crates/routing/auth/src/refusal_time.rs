@@ -1,30 +1,31 @@
-//! The time that a refused login takes at a host with sources of accounts.
+//! Timing equalization for rejected logins on hosts with authentication backends.
 //!
-//! A source needs time to check a password, and none for a name that it does not have. The difference would tell who has
-//! an account. So each refusal takes as long as the slower checks of late.
+//! A backend takes time to verify a password but rejects an unknown name immediately, which would allow account
+//! enumeration. Every rejection is therefore padded to the duration of the slowest recent checks.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// A slow source must not hold up the refusals of others for longer.
+/// Caps the delay, so that one slow backend cannot hold up all other rejections.
 const MAX: Duration = Duration::from_secs(1);
-/// Each quicker check shortens the time by this fraction.
+/// Each faster check reduces the delay by `1 / DECAY`.
 const DECAY: u32 = 64;
 
+/// A decaying maximum of recent backend password check latencies.
 #[derive(Default)]
 pub(crate) struct RefusalTime(Mutex<Duration>);
 
 impl RefusalTime {
-    /// Notes that a source has checked a password since `began`.
+    /// Records the latency of a backend password check that has just finished.
     pub(crate) fn note(&self, began: Instant) {
-        // With a margin, so that the next check is not slower by chance.
+        // Add a margin so that jitter is unlikely to push the next check past the delay.
         let (took, mut time) = (began.elapsed() * 3 / 2, self.0.lock());
         *time = time.saturating_sub(*time / DECAY).max(took).min(MAX);
     }
 
-    /// Waits until a login that has begun at `began` may be refused.
+    /// Sleeps until the current delay has elapsed since the login started.
     pub(crate) async fn wait(&self, began: Instant) {
         let time = *self.0.lock();
         sleep_until(began + time).await;

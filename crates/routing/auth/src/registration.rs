@@ -1,10 +1,10 @@
-//! Accounts that people create themselves, in a client (XEP-0077) or on the page of an invitation.
+//! Self-registration, either in-band (XEP-0077) or through an invitation page.
 //!
-//! | registration | limited by address | approval, if it is on | young at first |
+//! | Registration | Per-IP quota | Needs approval (if enabled) | New account limits |
 //! |---|---|---|---|
-//! | with an administrator's invitation | no | no | no |
-//! | from a trusted network | no | yes | no |
-//! | any other, also with a user's invitation | yes | yes | yes |
+//! | With an administrator's invitation | no | no | no |
+//! | From a trusted network | no | yes | no |
+//! | Any other, including with a user's invitation | yes | yes | yes |
 
 use jiff::Timestamp;
 use std::net::IpAddr;
@@ -27,34 +27,34 @@ use crate::{
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
     name: "registration_accounts",
-    subject: "Registrations in one hour, without an administrator's invitation",
+    subject: "Registrations per hour, excluding administrator invitations",
     unit: Unit::Count,
     bounds: &[
         ("cluster", Bound::Property("registration.max_per_hour")),
         ("IP network", Bound::Property("registration.max_per_network")),
         ("IP address", Bound::Property("registration.max_per_ip")),
     ],
-    excess: "The registration is refused. Open registration gets three quarters of the total.",
+    excess: "The registration is rejected. Open registration can use up to three quarters of the total.",
 };
 
 pub(crate) const WAITING: Limit = Limit {
     name: "registration_waiting",
-    subject: "Accounts that wait for approval",
+    subject: "Accounts awaiting approval",
     unit: Unit::Count,
     bounds: &[
         ("cluster", Bound::Fixed(Accounts::WAITING_MAX as usize)),
         ("IP network", Bound::Fixed(Accounts::WAITING_PER_NETWORK as usize)),
     ],
-    excess: "The registration is refused. Open registration gets three quarters of the total.",
+    excess: "The registration is rejected. Open registration can use up to three quarters of the total.",
 };
 
-/// Rules for accounts that people create themselves.
+/// Self-registration settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct RegistrationSettings {
-    /// Registrations in one hour.
+    /// Hourly registration quotas.
     #[property(
-        "registration.max_per_ip", "Registrations per hour from one address", part = per_address, range = 1..=1_000_000,
+        "registration.max_per_ip", "Registrations per hour from one IP address", part = per_address, range = 1..=1_000_000,
         description = "Counted per IPv4 address or IPv6 /64. Registrations with an administrator's invitation do not \
              count."
     )]
@@ -64,55 +64,55 @@ pub struct RegistrationSettings {
     )]
     #[property(
         "registration.max_per_hour", "Total registrations per hour", part = per_server, range = 1..=1_000_000,
-        description = "Counted across all hosts and all servers in a cluster. The last quarter of this limit is \
-             reserved for people invited by users."
+        description = "Counted across all hosts and all nodes in a cluster. The last quarter of this limit is reserved for \
+             invitations sent by users."
     )]
-    // A family behind one router, and a few of them at one provider.
+    // Enough for a household behind one router, and a few households on one ISP.
     #[default(RegistrationQuota { per_address: 3, per_network: 10, per_server: 100 })]
     pub quota: RegistrationQuota,
     /// An administrator must approve each registered account. Accounts created with an administrator's invitation need
     /// no approval.
-    #[property("registration.approval", "New accounts wait for approval")]
+    #[property("registration.approval", "New accounts require approval")]
     #[effects(none)]
     pub needs_approval: bool,
     /// For this many days, a newly registered account has lower limits on recipients, rooms and uploads. Changes apply
     /// to future registrations.
-    #[property("registration.new_account_days", "New accounts count as young for", range = 0..=365)]
+    #[property("registration.new_account_days", "Apply new account limits for", range = 0..=365)]
     #[default(3)]
     pub young_days: u32,
-    /// Applies to each young account, and to all guests from one IP address together. Contacts do not count as new
+    /// Applies to each new account, and to all guests from one IP address combined. Contacts do not count as new
     /// recipients. Changes apply at the next login.
-    #[property("registration.new_account_max_recipients", "New recipients per hour for young accounts", range = 1..=100_000)]
+    #[property("registration.new_account_max_recipients", "New recipients per hour for new accounts", range = 1..=100_000)]
     #[default(30)]
     pub young_recipients: u32,
     /// After this many days, the IP address an account was registered from is deleted.
     #[property("registration.ip_retention_days", "Keep registration IP addresses for", range = 1..=3650)]
     #[default(30)]
     pub address_days: u32,
-    /// For this many days, nobody can register the name of a deleted account or a lookalike. Administrators can still
+    /// For this many days, a deleted account's name and its lookalikes cannot be registered. Administrators can still
     /// create such accounts.
     #[property("registration.reserved_days", "Reserve names of deleted accounts for", range = 0..=36_500)]
-    // Rights in rooms of other servers do not expire.
+    // The default is long because room affiliations on remote servers never expire.
     #[default(3_650)]
     pub reserved_days: u32,
 }
 
-/// Somebody who asks for an account.
+/// A client requesting a new account.
 #[derive(Clone, Copy)]
 pub struct Applicant<'a> {
-    /// The host.
+    /// The host to create the account on.
     pub host: HostId,
     /// Bare JID of the new account.
     pub jid: &'a Jid,
-    /// Its password.
+    /// The requested password, in plaintext.
     pub password: &'a str,
     /// IP address of the client.
     pub address: IpAddr,
-    /// A valid invitation for an account, with the hash of its token.
+    /// The token hash and record of a valid account invitation, if one was presented.
     pub invitation: Option<(&'a [u8; 32], &'a Invitation)>,
 }
 
-/// A registration that has passed its checks, and has its keys. Nothing is stored yet.
+/// A validated registration with derived keys that has not been stored yet.
 pub struct PreparedRegistration<'a> {
     authenticator: Authenticator,
     applicant: Applicant<'a>,
@@ -122,29 +122,29 @@ pub struct PreparedRegistration<'a> {
     credentials: Credentials,
 }
 
-/// A new account.
+/// The result of a successful registration.
 #[derive(Debug, Clone, Copy)]
 pub struct Registered {
-    /// Its id.
+    /// ID of the created account.
     pub account: AccountId,
-    /// Whether it waits for approval.
+    /// Whether the account is awaiting approval.
     pub is_waiting: bool,
 }
 
-/// Reason why a registration was refused.
+/// The reason a registration was rejected.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RegistrationError {
     /// The name is taken or reserved.
     Taken,
-    /// The name looks like that of an account (UTS #39). The text does not reveal which.
+    /// The name is confusable with an existing account (UTS #39). The message does not reveal which one.
     LooksLike,
     /// The invitation is used up or revoked, or is for another name.
     NotInvited,
-    /// There are too many registrations.
+    /// A registration quota is exhausted.
     TooMany(RegistrationLimit),
-    /// A source of accounts does not answer, and may have the name.
+    /// An authentication backend that might own the name is unavailable.
     NoSource,
-    /// A rule or a hook does not allow it.
+    /// A rule or hook rejected the registration.
     Refused(Refusal),
     /// The password cannot be used.
     Password(#[from] PasswordError),
@@ -156,17 +156,17 @@ impl Authenticator {
     /// Admits a client that registers in-band (XEP-0077, XEP-0445).
     ///
     /// # Errors
-    /// If its address is blocked or not allowed, or the host is disabled.
+    /// Fails if the client's IP address is blocked or not allowlisted, or the host is disabled.
     pub async fn admit_applicant<'a>(&self, applicant: Applicant<'a>) -> Result<Grant<Applicant<'a>>, Denial> {
         let arrival = self.arrive(EntryPoint::XmppRegistration, applicant.address)?;
         arrival.admit(Subject::host(applicant.jid.domain()), applicant).await
     }
 
-    /// Checks a registration, and only then derives its keys, which takes thousands of times longer. It stores nothing,
-    /// so it can be cancelled.
+    /// Validates a registration and then derives its keys, which is thousands of times more expensive than the checks.
+    /// Nothing is stored, so this is cancel safe.
     ///
     /// # Errors
-    /// If the registration is refused.
+    /// Fails if the registration is rejected.
     pub async fn prepare_registration<'a>(
         &self,
         grant: Grant<Applicant<'a>>,
@@ -191,6 +191,7 @@ impl Authenticator {
             lock: (is_unknown && rules.needs_approval).then(Lock::until_approval),
             credentials: Credentials::default(),
         };
+
         on_behalf_of(applicant.address, Box::pin(prepared.check())).await?;
         self.check_new_password(applicant.name(), applicant.password, false)?;
         if let Some(screening) = self.inner.screening.get() {
@@ -201,7 +202,8 @@ impl Authenticator {
         Ok(prepared)
     }
 
-    /// An invitation that an account has made in its own name is a user's, unless the account administers the host.
+    /// Classifies a registration. An invitation that an account issued on its own behalf counts as a user invitation,
+    /// unless that account administers the host.
     async fn origin_of(&self, applicant: Applicant<'_>) -> Result<OriginKind, StorageError> {
         let Some((_, invitation)) = applicant.invitation else {
             return Ok(OriginKind::OpenRegistration);
@@ -222,10 +224,10 @@ impl Authenticator {
 }
 
 impl PreparedRegistration<'_> {
-    /// Creates the account. Others may have registered since the checks, so the database repeats them.
+    /// Creates the account. The database repeats the checks to guard against concurrent registrations.
     ///
     /// # Errors
-    /// If the registration is refused.
+    /// Fails if the registration is rejected.
     pub async fn complete(self) -> Result<Registered, RegistrationError> {
         let accounts = self.authenticator.inner.storage.accounts();
         let account = match Box::pin(accounts.add(&self.new_account())).await? {
@@ -237,12 +239,12 @@ impl PreparedRegistration<'_> {
         tracing::info!(
             target: "registration", account = %self.applicant.jid, address = %self.applicant.address,
             source = self.source.word(), invited_by = self.registration.invited_by, is_waiting,
-            "an account was registered"
+            "account registered"
         );
         Ok(Registered { account, is_waiting })
     }
 
-    /// The quota comes first: a client that is over it does not learn whether a name is taken.
+    /// Checks the quota and then the name, so that an over-quota client cannot learn whether a name is taken.
     async fn check(&self) -> Result<(), RegistrationError> {
         let Self {
             authenticator,
@@ -253,7 +255,7 @@ impl PreparedRegistration<'_> {
         if let Some(refusal) = within_login_timeout(accounts.refusal_of_registration(&self.new_account())).await? {
             return Err(self.refuse(&refusal));
         }
-        // An invitation for one name comes from an administrator.
+        // Only administrators can issue an invitation for a specific name, so it may be a reserved one.
         let is_named = applicant.invitation.is_some_and(|(_, it)| it.localpart.is_some());
         if (!is_named && authenticator.is_reserved_name(name))
             || within_login_timeout(accounts.find(applicant.host, name))
@@ -280,7 +282,8 @@ impl PreparedRegistration<'_> {
         }
     }
 
-    /// Counts a refusal. One of a name counts against the address like a wrong password: it tells who has an account.
+    /// Records a rejection and converts it to an error. An unavailable name counts against the IP address like a wrong
+    /// password, because it reveals that an account exists.
     fn refuse(&self, refusal: &Creation) -> RegistrationError {
         let Applicant { jid, address, .. } = self.applicant;
         let error = match *refusal {
@@ -293,7 +296,7 @@ impl PreparedRegistration<'_> {
                 };
                 declared.count_refusal();
                 if self.authenticator.mark_refusal_logged(address) {
-                    tracing::warn!(target: "registration", %address, ?limit, "too many registrations; one was refused");
+                    tracing::warn!(target: "registration", %address, ?limit, "registration rejected: quota exceeded");
                 }
                 return RegistrationError::TooMany(limit);
             }
@@ -313,17 +316,17 @@ impl<'a> Applicant<'a> {
 }
 
 impl RegistrationSettings {
-    /// End of the lower limits for an account that can log in from `now` on.
+    /// Returns when the new account limits expire for an account activated at `now`.
     #[must_use]
     pub fn young_until(&self, now: Timestamp) -> Timestamp {
         storage::later(now, storage::days(self.young_days))
     }
 
-    /// Time after which the deletion of an account still reserves its name.
+    /// Returns the cutoff for name reservations: accounts deleted after it still reserve their names.
     #[must_use]
     pub fn reserved_since(&self, now: Timestamp) -> Timestamp {
         match self.reserved_days {
-            // The clocks of nodes differ a little.
+            // Using `now` would be sensitive to clock skew between nodes.
             0 => Timestamp::MAX,
             days => storage::earlier(now, storage::days(days)),
         }
@@ -335,17 +338,17 @@ impl Translatable for RegistrationError {
         match self {
             Self::Taken => text!("that name is already taken"),
             Self::LooksLike => text!("that name looks too much like an existing one; choose another"),
-            Self::NotInvited => text!("the invitation is not valid any more, or is for another name"),
+            Self::NotInvited => text!("the invitation is no longer valid, or is for a different name"),
             Self::TooMany(RegistrationLimit::Address | RegistrationLimit::Network) => {
-                text!("too many accounts were registered from your network: try again in an hour")
+                text!("too many accounts have been registered from your network; try again in an hour")
             }
             Self::TooMany(RegistrationLimit::Server) => {
-                text!("too many accounts were registered at this server: try again in an hour")
+                text!("too many accounts have been registered on this server; try again in an hour")
             }
             Self::TooMany(RegistrationLimit::Waiting) => {
-                text!("too many accounts are waiting for approval: try again in a few days")
+                text!("too many accounts are waiting for approval; try again in a few days")
             }
-            Self::NoSource => text!("the server cannot reach its source of accounts: try again later"),
+            Self::NoSource => text!("the login service is unavailable; try again later"),
             Self::Refused(refusal) => Text::untranslated(&refusal.text),
             Self::Password(error) => error.text(),
             Self::Storage(error) => error.text(),

@@ -11,7 +11,7 @@ use crate::exchange::{Exchange, Progress};
 use crate::step::Proven;
 use crate::{Authenticated, random};
 
-/// Random bytes in the server's part of the nonce: 144 bits, which are 24 characters.
+/// Random bytes in the server nonce: 144 bits, or 24 base64 characters.
 const NONCE_BYTES: usize = 18;
 
 /// State after the challenge was sent.
@@ -20,7 +20,7 @@ pub(crate) struct Challenged {
     exchange: scram::Exchange,
     lookup: AccountLookup,
     authzid: Option<String>,
-    /// For the account of a source, only these passwords count.
+    /// Set for backend-managed accounts, which can only use SCRAM with these device passwords.
     devices: Option<Vec<DevicePassword>>,
 }
 
@@ -37,7 +37,8 @@ impl Exchange {
         };
         let first = ClientFirst::parse(message, terms)?;
         let lookup = self.look_up_account(&first.username).await?;
-        // Generated even if it is not needed, so that the time does not show whether the account exists.
+
+        // Generated unconditionally so that timing does not reveal whether the account exists.
         let fake = self.fake_keys(&lookup, Some(hash));
         let login = lookup.found.as_ref().map(|found| &found.login);
         let devices = match login.and_then(|login| self.inner.source_of(&self.connection.host, &login.link)) {
@@ -49,6 +50,7 @@ impl Exchange {
             None => login.and_then(|login| keys_for(hash, &login.credentials)),
         };
         let keys = real.map_or_else(|| fake.as_keys(), as_keys);
+
         let nonce = STANDARD_NO_PAD.encode(random::bytes::<NONCE_BYTES>(&*self.inner.random));
         let authzid = first.authzid.clone();
         let (challenge, exchange) = first.challenge(hash, &keys, &nonce, &self.offer(hash));
@@ -73,10 +75,10 @@ impl Exchange {
             devices,
         } = challenged;
         let _guess = self.reserve_guess(&lookup).await?;
-        let own_password = lookup.found.clone().filter(|_| devices.is_none());
+        let local_account = if devices.is_none() { lookup.found.clone() } else { None };
         let own_result = exchange.finish(message);
         let devices = match devices {
-            // An own account can have device passwords, too. If they cannot be read, the guess still counts.
+            // Local accounts can also have device passwords. Ignore read errors so that the guess is still counted.
             None if own_result.is_err() && self.inner.source_needs(&self.connection.host).is_some() => {
                 self.device_passwords(&lookup).await.unwrap_or_default()
             }
@@ -94,7 +96,8 @@ impl Exchange {
                 });
             }
         }
-        let (server_final, found) = match (own_result, own_password) {
+
+        let (server_final, found) = match (own_result, local_account) {
             (Ok(server_final), Some(found)) => (server_final, found),
             (Err(failure), _) if failure != Failure::not_authorized() => return Err(failure),
             _ => return Err(self.fail(&lookup, self.guess_of_stream())),
@@ -113,7 +116,7 @@ impl Exchange {
         })
     }
 
-    /// Attributes of the challenge that list what was offered on this connection (XEP-0474, XEP-0515).
+    /// Builds the challenge attributes that protect against downgrade attacks (XEP-0474, XEP-0515).
     fn offer(&self, hash: Hash) -> String {
         let mechanisms: Vec<_> = self.offered.iter().map(|mechanism| mechanism.as_str()).collect();
         let types: Vec<_> = self
@@ -131,7 +134,7 @@ impl Exchange {
     }
 }
 
-/// The account's keys for a hash function.
+/// Returns the stored keys for `hash`, if any.
 pub(crate) fn keys_for(hash: Hash, credentials: &Credentials) -> Option<&ScramKeys> {
     match hash {
         Hash::Sha1 => credentials.sha1.as_ref(),

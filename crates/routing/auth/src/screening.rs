@@ -1,4 +1,4 @@
-//! The rules and hooks of administrators, which may refuse a login or a registration that is otherwise in order.
+//! The interface to administrator-defined rules and hooks, which can reject an otherwise valid login or registration.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -7,10 +7,10 @@ use protocol::Jid;
 
 use crate::Authenticator;
 
-/// Decides who gets in. A decision may take seconds.
+/// Policy checks for logins and registrations. A check may take several seconds.
 #[async_trait]
 pub trait Screening: Send + Sync {
-    /// Decides about a client with valid credentials.
+    /// Decides whether a client with valid credentials may log in.
     async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal>;
 
     /// Decides whether the client at `address` may register the bare JID `jid`.
@@ -30,23 +30,23 @@ pub struct LoginAttempt<'a> {
     pub mechanism: Option<&'static str>,
     /// Name of the client's software, if it is known.
     pub software: Option<&'a str>,
-    /// If set, only rules and hooks of owners apply, so that a host administrator cannot lock an owner out.
+    /// If set, only owner-defined rules and hooks apply, so that a host administrator cannot lock out an owner.
     pub is_administration: bool,
     /// Whether hooks apply in addition to rules.
     pub calls_hooks: bool,
 }
 
-/// The decision of a rule or a hook against something.
+/// A rejection by a rule or hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// Explanation for the user.
     pub text: String,
-    /// Whether a hook has failed, so that a later attempt may succeed.
+    /// Whether the cause was a hook failure, in which case a retry may succeed.
     pub is_temporary: bool,
 }
 
 impl Authenticator {
-    /// Lets rules and hooks decide about logins and registrations. The first call counts.
+    /// Installs the policy checks for logins and registrations. Only the first call has any effect.
     pub fn use_screening(&self, screening: Arc<dyn Screening>) {
         let _ = self.inner.screening.set(screening);
     }

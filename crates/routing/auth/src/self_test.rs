@@ -1,8 +1,9 @@
-//! The login of the self-test: a server proves to a server of the same installation that it has the key for secrets.
+//! The SASL mechanism used by the self-test, in which a node proves to a node in the same deployment that it holds the
+//! encryption key.
 //!
-//! It needs no account, so it works with every source of accounts. The accepting side sends a random challenge, and the
-//! response is a signature of it. Nothing is stored, and a response is worthless on any other stream. The mechanism is
-//! never offered.
+//! The accepting node sends a random challenge, and the connecting node responds with its HMAC. No account is involved,
+//! so this works with any authentication backend. Nothing is stored, and a response cannot be replayed on another
+//! stream. The mechanism is never advertised.
 
 use protocol::Jid;
 use protocol::sasl::{Failure, anonymous, scram::Hash};
@@ -20,7 +21,7 @@ impl Authenticator {
         random::bytes(&*self.inner.random)
     }
 
-    /// Returns the response to a challenge of this host; `None` if this server lacks the key for secrets.
+    /// Computes the response to a challenge from `host`. Returns `None` if this node lacks the encryption key.
     #[crate::boxed]
     pub async fn self_test_response(&self, host: &str, challenge: &[u8]) -> Option<Vec<u8>> {
         let pepper = self.inner.token_pepper.as_ref()?.get().await?;
@@ -28,10 +29,10 @@ impl Authenticator {
         Some(Hash::Sha256.hmac(&key, &[host.as_bytes(), b"\0", challenge]).to_vec())
     }
 
-    /// Checks the response to a challenge, and returns a random address at the host.
+    /// Verifies a challenge response and assigns the client a random JID on `host`.
     ///
     /// # Errors
-    /// `not-authorized` if the response is wrong, or this server lacks the key for secrets.
+    /// Returns `not-authorized` if the response is wrong or this node lacks the encryption key.
     #[crate::boxed]
     pub async fn check_self_test(
         &self,

@@ -13,27 +13,27 @@ use transport::Network;
 
 use crate::{RegistrationSettings, new_names};
 
-/// Settings for mechanisms, password keys, tokens and the limits on password guessing.
+/// Settings for SASL mechanisms, password hashing, FAST tokens and brute-force protection.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// People cannot register these names or lookalikes. Administrators can still create accounts with these names, or
-    /// invite people to use them.
+    /// Users cannot register these names or their lookalikes. Administrators can still create accounts or invitations
+    /// with these names.
     #[property("registration.reserved_names", "Reserved names", list = NAMES)]
     #[effects(none)]
     #[default(new_names::RESERVED.map(str::to_owned).into())]
     pub reserved_names: Vec<String>,
-    /// Refuses a new account if its name looks like another on the same host (UTS #39), for example because it uses a
-    /// letter from another alphabet. Administrators can make exceptions.
-    #[property("accounts.reject_lookalikes", "Refuse names that look like an existing one")]
+    /// Rejects a new account if its name is confusable with another on the same host (UTS #39), for example because it
+    /// uses a character from a different alphabet. Administrators can make exceptions.
+    #[property("accounts.reject_lookalikes", "Reject lookalike account names")]
     #[effects(none)]
     #[default(true)]
     pub refuses_lookalikes: bool,
-    /// Rules for accounts that people create themselves.
+    /// Self-registration settings.
     #[properties]
     pub registration: RegistrationSettings,
     /// After logging in with a password, a client can get a token for later logins (XEP-0484).
-    #[property("fast.enabled", "Clients can log in with a token")]
+    #[property("fast.enabled", "Allow token authentication (FAST)")]
     #[effects(none)]
     #[default(true)]
     pub fast: bool,
@@ -42,10 +42,10 @@ pub struct Settings {
     #[default(Duration::from_hours(21 * 24))]
     pub token_lifetime: Duration,
     /// Once a token is this old, the client gets a new one at its next login.
-    #[property("fast.rotation_secs", "Tokens are renewed after", range = 60..=365 * DAY)]
+    #[property("fast.rotation_secs", "Rotate tokens after", range = 60..=365 * DAY)]
     #[default(Duration::from_hours(24))]
     pub token_rotation: Duration,
-    /// PLAIN is only ever offered over TLS. Turn it off if all clients support SCRAM.
+    /// PLAIN is only ever offered over TLS. Disable it if all clients support SCRAM.
     #[property("sasl.plain", "Offer PLAIN")]
     #[effects(none)]
     #[default(true)]
@@ -57,49 +57,49 @@ pub struct Settings {
     pub scram_sha_1: bool,
     /// These hosts offer SCRAM-SHA-1 instead of SCRAM-SHA-256. List a host while it has accounts imported with
     /// SCRAM-SHA-1 keys only, because many clients do not try a second mechanism. Set this before the first logins:
-    /// clients may refuse a weaker mechanism than they used before.
+    /// clients may reject a weaker mechanism than they used before.
     #[property("sasl.scram_sha_1_hosts", "Hosts with SCRAM-SHA-1 only", list = DOMAINS)]
     #[effects(none)]
     pub scram_sha_1_hosts: Vec<String>,
     /// Applies to new passwords (SCRAM). More iterations make it harder to guess passwords from a stolen database, but
     /// also make each login slower.
     ///
-    /// Each password guess with a stolen database costs this many iterations. So does each login without a token, but
-    /// on the client: some need a second for 10,000. The server pays only for PLAIN, registration and password changes:
-    /// 10,000 take 1 ms. XEP-0438 requires at least 10,000. Accounts with fewer are upgraded when their client supports
-    /// XEP-0480, or uses PLAIN.
+    /// An attacker with a stolen database must compute this many iterations per guess. Clients do the same for every
+    /// login without a token, and some take a second for 10,000. The server only does so for PLAIN, registration and
+    /// password changes, where 10,000 iterations take 1 ms. XEP-0438 requires at least 10,000. Accounts with fewer are
+    /// upgraded when their client supports XEP-0480 or uses PLAIN.
     #[property("sasl.scram_iterations", "Password hash iterations", range = 4096..=1_000_000)]
     #[default(10_000)]
     pub iterations: u32,
-    /// The client certificate must name the account and be signed by a certificate authority in tls.trust.
-    #[property("sasl.external", "Clients can log in with a certificate")]
+    /// The client certificate must name the account and be signed by a CA in tls.trust.
+    #[property("sasl.external", "Allow client certificate authentication")]
     #[effects(LastingAccess, FullControl)]
     #[default(true)]
     pub external: bool,
-    /// Maps client certificates that contain no XMPP address to accounts.
+    /// Maps client certificates that do not contain a JID to accounts.
     #[property("sasl.certificate_accounts", "Certificate-to-account mapping", list = MAPPED)]
     #[effects(LastingAccess, FullControl)]
     pub certificate_accounts: Vec<CertificateAccount>,
     /// Guests can log in to these hosts without an account.
-    #[property("sasl.anonymous_hosts", "Hosts for guests", list = DOMAINS)]
+    #[property("sasl.anonymous_hosts", "Hosts that allow anonymous login", list = DOMAINS)]
     #[effects(none)]
     pub anonymous_hosts: Vec<String>,
-    /// When logins to this many different accounts fail from one address, the address is blocked until the time window
-    /// ends. Accounts that have logged in from there before are not blocked.
+    /// An IP address is blocked for the rest of the time window once it has failed to log in to this many different
+    /// accounts. Accounts that have logged in from that IP address before are exempt.
     #[property(
-        "lockout.failures_per_ip", "Accounts with failed logins before an address is blocked", range = 1..=1_000_000
+        "lockout.failures_per_ip", "Accounts with failed logins before an IP address is blocked", range = 1..=1_000_000
     )]
     #[effects(LastingAccess)]
     #[default(20)]
     pub failures_per_address: u32,
-    /// After this many different wrong passwords for one account from one address, further attempts from there are
-    /// delayed. After ten times as many, they are blocked until the time window ends.
+    /// After this many different wrong passwords for one account from one IP address, further attempts from that IP
+    /// address are delayed. After ten times as many, they are blocked for the rest of the time window.
     #[property("lockout.failures_per_account", "Wrong passwords before logins are delayed", range = 1..=1_000_000)]
     #[effects(LastingAccess)]
     #[default(10)]
     pub failures_per_account: u32,
-    /// After many wrong passwords, login attempts for an account are delayed by up to this long. Logins from other
-    /// addresses are not delayed.
+    /// After repeated wrong passwords, login attempts for an account are delayed by up to this long. Logins from other
+    /// IP addresses are not delayed.
     #[property("lockout.account_delay_secs", "Maximum login delay", range = 0..=30)]
     #[effects(LastingAccess)]
     #[default(Duration::from_secs(5))]
@@ -113,28 +113,28 @@ pub struct Settings {
     #[property("lockout.exempt", "Networks that are never blocked", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub exempt_addresses: Vec<Network>,
-    /// These networks, such as your office network, are exempt from all per-address limits on connections, failed
-    /// logins, registrations and guests. Accounts registered from them do not count as young.
+    /// These networks, such as your office network, are exempt from all per-IP limits on connections, failed logins,
+    /// registrations and guests. Accounts registered from them are exempt from new account limits.
     #[property("connections.trusted", "Trusted networks", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub trusted_networks: Vec<Network>,
     /// When this many logins are waiting for password hashing, further clients are told to try again later.
-    #[property("sasl.password_queue", "Logins waiting for password hashing", range = 1..=10_000)]
+    #[property("sasl.password_queue", "Password hashing queue size", range = 1..=10_000)]
     #[default(256)]
     pub password_queue: usize,
 }
 
 impl Settings {
-    /// The range of [`iterations`](Self::iterations).
+    /// Valid range for [`iterations`](Self::iterations).
     pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=1_000_000;
 
-    /// Whether the address is in one of the [`trusted_networks`](Self::trusted_networks).
+    /// Returns whether `address` is in one of the [`trusted_networks`](Self::trusted_networks).
     #[must_use]
     pub fn is_trusted(&self, address: IpAddr) -> bool {
         self.trusted_networks.iter().any(|network| network.contains(address))
     }
 
-    /// The rule for new names that look like existing ones.
+    /// Returns the policy for new names that are confusable with existing ones.
     #[must_use]
     pub fn lookalikes(&self) -> Lookalikes {
         if self.refuses_lookalikes {
@@ -145,16 +145,16 @@ impl Settings {
     }
 }
 
-/// `<SHA-256 of the certificate in hexadecimal> = juliet@example.org`.
+/// A certificate-to-account mapping, written as `<hex SHA-256 fingerprint> = juliet@example.org`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateAccount {
-    /// SHA-256 of the certificate.
+    /// SHA-256 fingerprint of the certificate.
     pub fingerprint: [u8; 32],
     /// The account's bare JID.
     pub account: Jid,
 }
 
-/// Error for a text that does not map a certificate to an account.
+/// The error returned when a certificate-to-account mapping cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not of the form \"<64 hexadecimal digits> = <user>@<domain>\"")]
 pub struct BadCertificateAccount(String);
@@ -182,7 +182,7 @@ impl fmt::Display for CertificateAccount {
     }
 }
 
-/// Parses 32 bytes in hexadecimal. Colons are allowed, because most tools print them between the bytes.
+/// Parses a 32-byte hex fingerprint. Colons are ignored, because most tools print them between bytes.
 fn sha256(text: &str) -> Option<[u8; 32]> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b':').collect();
     if digits.len() != 64 {
@@ -201,7 +201,7 @@ const DOMAINS: Check = Check {
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
 };
 const MAPPED: Check = Check {
-    allowed: StaticText("pairs \"<SHA-256 of the certificate in hexadecimal>=<user>@<domain>\""),
+    allowed: StaticText("entries of the form \"<hex SHA-256 fingerprint>=<user>@<domain>\""),
     is_allowed: |text| text.parse::<CertificateAccount>().is_ok(),
 };
 const NAMES: Check = Check {
@@ -218,7 +218,7 @@ mod tests {
         let plain = format!("{} = Juliet@Example.org", "0a".repeat(32));
         let colons = format!("{}={}", ["0A"; 32].join(":"), "juliet@example.org");
         for text in [plain, colons] {
-            let mapped: CertificateAccount = text.parse().expect("it is well-formed");
+            let mapped: CertificateAccount = text.parse().expect("the mapping is well-formed");
             assert_eq!(
                 (mapped.fingerprint, mapped.account.as_str()),
                 ([10; 32], "juliet@example.org")

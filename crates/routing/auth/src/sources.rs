@@ -1,5 +1,7 @@
-//! Logins at hosts with sources of accounts, such as an LDAP directory. The crate `auth_backends` has the sources, and the
-//! rules for which of them decides. A password that is stored here does not count for the account of a source.
+//! Delegates logins to authentication backends such as LDAP.
+//!
+//! The `auth_backends` crate implements the backends and determines which one is authoritative for an account. A
+//! backend-managed account cannot log in with a locally stored password.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,89 +16,89 @@ use crate::account_lookup::{AccountLookup, FoundAccount};
 use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
 
-/// The sources of accounts of all hosts.
+/// The authentication backends configured for all hosts.
 #[async_trait]
 pub trait Sources: Send + Sync + 'static {
-    /// The needs of a host's sources; `None` if it has none.
+    /// Returns the combined requirements of a host's backends, or `None` if it has no backends.
     fn needs(&self, host: &str) -> Option<SourceNeeds>;
 
-    /// Whether the host has a source with this name.
+    /// Returns whether the host has a backend with this name.
     fn has(&self, host: &str, source: &str) -> bool;
 
-    /// The JSON that tells a client where to get a token (RFC 7628 §3.2.2).
+    /// Returns the JSON error challenge that directs a client to the token issuer (RFC 7628 §3.2.2).
     fn token_challenge(&self, host: &str) -> String;
 
-    /// The account that a token claims to be for. The token is not checked.
+    /// Extracts the account JID from a bearer token without verifying the token.
     ///
     /// # Errors
-    /// If it is no token of an issuer of this host, or has no name.
+    /// Fails if the token is not from one of the host's issuers or has no account name claim.
     fn name_in_token(&self, host: &str, token: &str) -> Result<Jid, Failure>;
 
-    /// Decides about a login. `login` is the account, if it exists. An accepted login creates or updates the account.
+    /// Authenticates a login, creating or updating the account on success. `login` is the existing account, if any.
     async fn decide(&self, jid: &Jid, login: Option<&Login>, proof: Proof<'_>) -> Decision;
 
-    /// Whether a source has somebody with this address. `None` if one does not answer.
+    /// Returns whether any backend has a user with this JID, or `None` if a backend is unavailable.
     async fn knows(&self, jid: &Jid) -> Option<bool>;
 }
 
-/// The needs of the sources of a host. They decide which mechanisms are offered.
+/// Backend requirements that determine which SASL mechanisms a host offers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SourceNeeds {
-    /// A source must see the password, so SCRAM does not work.
+    /// Whether a backend needs the plaintext password, which rules out SCRAM.
     pub sees_passwords: bool,
-    /// A source accepts tokens of an issuer.
+    /// Whether a backend accepts bearer tokens.
     pub takes_tokens: bool,
 }
 
-/// The proof that a client gives.
+/// The credential presented by a client.
 #[derive(Clone, Copy)]
 pub enum Proof<'a> {
-    /// A password as it was typed, and the address of the client.
+    /// The password exactly as typed, and the client's IP address.
     Password(&'a str, IpAddr),
-    /// A token of an issuer (JWT).
+    /// A JWT bearer token.
     Token(&'a str),
-    /// One that this server has checked: a login token, a certificate or a device password.
+    /// A credential that was already verified locally: a FAST token, client certificate or device password.
     Checked,
 }
 
-/// The decision of the sources about a login.
+/// The result of checking a login against a host's backends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// No source has the account. The keys that are stored here decide.
+    /// No backend manages the account, so the locally stored keys apply.
     Local,
     /// The client may log in.
     Accepted(AccountChange),
-    /// The client may not log in. Only administrators learn the reason.
+    /// The login is denied. The reason is only shown to administrators.
     Refused(LoginFailure),
-    /// The token is not valid. The client learns the reason.
+    /// The bearer token is invalid. The reason is sent to the client.
     BadToken(Failure),
-    /// A source or the database did not answer.
+    /// A backend or the database is unavailable.
     NoAnswer,
 }
 
 /// Effect of an accepted login on the stored account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AccountChange {
-    /// Its logins stay valid.
+    /// Existing logins remain valid.
     SameCredentials,
-    /// It is new, or has another source or password. Its login tokens are revoked.
+    /// The account was just created, or its backend or password changed. Any FAST tokens are revoked.
     NewCredentials,
 }
 
 impl Authenticator {
-    /// Lets sources decide about the logins at their hosts. Call it once, before the first login.
+    /// Installs the authentication backends. Call this once, before the first login.
     pub fn use_sources(&self, sources: Arc<dyn Sources>) {
-        // It is set once per process; a second call has no effect.
+        // Only the first call has any effect.
         let _ = self.inner.sources.set(sources);
     }
 
-    /// Name of the source that has an account of this host. `None` if its password is stored here.
+    /// Returns the name of the backend that manages an account on `host`, or `None` for a local account.
     #[must_use]
     pub fn source_of<'a>(&self, host: &str, link: &'a SourceLink) -> Option<&'a str> {
         self.inner.source_of(host, link)
     }
 
-    /// Whether a source has somebody with this address. `None` if one does not answer.
+    /// Returns whether any backend has a user with this JID, or `None` if a backend is unavailable.
     #[crate::boxed]
     pub async fn is_in_source(&self, jid: &Jid) -> Option<bool> {
         match self.inner.sources.get() {
@@ -105,7 +107,7 @@ impl Authenticator {
         }
     }
 
-    /// Fails if a source has this account: its password cannot be changed here.
+    /// Fails if a backend manages the account, since its password cannot be changed locally.
     pub(crate) async fn require_own_password(&self, account: AccountId) -> Result<(), PasswordError> {
         if self.inner.sources.get().is_none() {
             return Ok(());
@@ -129,16 +131,16 @@ impl Inner {
     }
 
     pub(crate) fn has_source(&self, host: &str, source: &str) -> bool {
-        self.sources.get().is_some_and(|sources| sources.has(host, source))
+        self.sources.get().is_some_and(|backends| backends.has(host, source))
     }
 
     pub(crate) fn source_of<'a>(&self, host: &str, link: &'a SourceLink) -> Option<&'a str> {
-        link.source.as_deref().filter(|source| self.has_source(host, source))
+        link.source.as_deref().filter(|name| self.has_source(host, name))
     }
 }
 
 impl Exchange {
-    /// Checks that its source still has an account whose client logs in without the password.
+    /// Checks that the account is still active in its backend, for logins that do not use the backend password.
     pub(crate) async fn require_in_source(&self, lookup: &AccountLookup) -> Result<AccountChange, Failure> {
         match self.decide(lookup, Proof::Checked).await {
             Decision::Local => Ok(AccountChange::SameCredentials),
@@ -149,16 +151,16 @@ impl Exchange {
         }
     }
 
-    /// The refusal for a client that has proved its identity.
+    /// Reports and returns the failure for an authenticated client whose account is no longer active in its backend.
     pub(crate) fn not_in_source(&self, lookup: &AccountLookup, reason: LoginFailure) -> Failure {
         self.report(lookup, reason);
         Failure::new(
             FailureCondition::AccountDisabled,
-            "your organisation has no active account with this name",
+            "your organization has no active account with this name",
         )
     }
 
-    /// The account as it is after the sources have accepted a login.
+    /// Returns the account after a backend has accepted the login, reloading it if its credentials changed.
     pub(crate) async fn account_after(
         &self,
         lookup: &AccountLookup,
@@ -196,11 +198,11 @@ impl Exchange {
     }
 }
 
-/// The failure of a login for which a source has given no usable answer.
+/// Returns the temporary SASL failure for a backend that gave no usable response.
 #[must_use]
 pub fn no_source_answer() -> Failure {
     Failure::new(
         FailureCondition::TemporaryAuthFailure,
-        "the server gets no usable answer from its source of accounts; try again later",
+        "the login service is unavailable; try again later",
     )
 }

@@ -1,4 +1,4 @@
-//! Result of each client message, and the identity after a successful login.
+//! The result of each step in a SASL exchange, and the identity established by a successful login.
 
 use std::fmt;
 
@@ -26,33 +26,33 @@ pub enum Step {
 /// An authenticated client.
 #[derive(Clone)]
 pub struct Authenticated {
-    /// The account; `None` for a guest (ANONYMOUS), who has no stored data.
+    /// The account ID, or `None` for an anonymous guest, who has no stored data.
     pub account_id: Option<AccountId>,
-    /// Whether it is the server itself, for its self-test. It has no account either.
+    /// Whether this is the server's own self-test client, which also has no account.
     pub is_self_test: bool,
     /// The bare JID.
     pub jid: Jid,
-    /// Version of the account's credentials. After a change of the password, the login is no longer valid.
+    /// The account's credentials version at login. A password change invalidates the login.
     pub credentials_version: i64,
     /// See [`storage::Login::revocations_version`].
     pub revocations_version: i64,
-    /// End of the lower limits of an account that its user has registered. It may be past.
-    /// `None` for guests, and if an administrator answers for the account.
+    /// When the new account limits on a self-registered account expire, which may be in the past. `None` for guests and
+    /// for accounts that an administrator vouches for.
     pub young_until: Option<Timestamp>,
-    /// The mechanism that was used. It is OAUTHBEARER for every token of an issuer, even one that came as a password.
+    /// The mechanism used. Bearer tokens always report OAUTHBEARER, even when sent as a password.
     pub mechanism: Mechanism,
-    /// Id of the device, if the client has used a [device password](storage::DevicePassword).
+    /// The device ID, if the client used a [device password](storage::DevicePassword).
     pub device: Option<String>,
     /// Additional data for `<success/>`.
     pub additional_data: Option<Vec<u8>>,
     /// XEP-0480: upgrade tasks for keys that are missing or too weak.
     pub upgrades: Vec<Upgrade>,
-    /// The key with which the client proved its password.
+    /// The key that the client's SCRAM proof was verified against.
     pub(crate) proven: Option<Proven>,
     pub(crate) used_token: Option<UsedToken>,
 }
 
-/// The stored key of the password that the client proved to know.
+/// The `StoredKey` that a SCRAM login was verified against, kept to detect a concurrent password change.
 #[derive(Clone)]
 pub(crate) struct Proven {
     pub(crate) hash: Hash,
@@ -60,7 +60,7 @@ pub(crate) struct Proven {
 }
 
 impl fmt::Debug for Authenticated {
-    /// Leaves out keys and proofs: they must not reach a log.
+    /// Omits keys and proofs to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authenticated")
             .field("account_id", &self.account_id)
@@ -77,7 +77,7 @@ impl From<Failure> for Step {
 }
 
 impl Authenticated {
-    /// Whether the client has used a device password, or the token of an issuer. It may chat, and nothing else.
+    /// Returns whether the client used a device password or bearer token, which only grant chat access.
     pub(crate) fn is_delegated(&self) -> bool {
         self.device.is_some() || self.mechanism == Mechanism::OAuthBearer
     }

@@ -1,8 +1,8 @@
-//! XEP-0484: Fast Authentication Streamlining Tokens. Clients log in with a token instead of their password.
+//! Fast Authentication Streamlining Tokens (FAST, XEP-0484), which let clients log in without their password.
 //!
-//! The hashed-token mechanisms use an HMAC with the token as key. So the server needs the token itself; a hash of it is
-//! not enough. The database stores a random seed, and the token is derived from the seed with a key. That key needs a
-//! secret from the database and the pepper, which is stored elsewhere. A stolen database is therefore useless.
+//! Invariant: tokens cannot be recovered from the database alone. The hashed-token mechanisms use the token as an HMAC
+//! key, so storing only a hash would not work. Instead, the database stores a random seed, and the token is derived
+//! from it using a key that combines a database secret with a pepper stored elsewhere.
 
 use jiff::Timestamp;
 use std::fmt;
@@ -18,21 +18,21 @@ use crate::authenticator::{Authenticator, Inner, unavailable};
 use crate::exchange::Exchange;
 use crate::{AccountChange, Authenticated, random};
 
-/// Maximum length of the `id` of a `<user-agent/>`. XEP-0388 §2.4 requires a UUID, which has 36 characters.
+/// Maximum length of a `<user-agent/>` ID. XEP-0388 §2.4 requires a UUID, which has 36 characters.
 const CLIENT_MAX_BYTES: usize = 128;
 const SEED_BYTES: usize = 32;
 
-/// Source of the pepper: a secret that is not in the database, and is the same on every node. Another pepper makes all
-/// earlier tokens invalid.
+/// Supplies the pepper, a secret shared by all nodes and kept outside the database. Changing it invalidates all
+/// existing tokens.
 pub trait TokenPepper: Send + Sync + 'static {
-    /// Returns `false` while this node does not have the pepper. It then offers no tokens, and clients use passwords.
+    /// Returns whether this node has the pepper. Without it, FAST is not offered and clients fall back to passwords.
     fn is_available(&self) -> bool;
 
-    /// Returns the pepper, and creates it when it is first needed. `None` if this node does not have it.
+    /// Returns the pepper, creating it on first use, or `None` if it is unavailable on this node.
     fn get(&self) -> PepperReply<'_>;
 }
 
-/// Future for the pepper.
+/// The future returned by `TokenPepper::get`.
 pub type PepperReply<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
 
 /// Values of `<fast/>` and `<user-agent/>` in a client's `<authenticate/>` (XEP-0484 §3.4).
@@ -44,28 +44,28 @@ pub struct TokenUse<'a> {
     pub counter: Option<u64>,
 }
 
-/// A client's request for a new token, or for the end of its token, within a login (XEP-0484 §3.2 and §3.6).
+/// A client's request to issue or invalidate a token during login (XEP-0484 §3.2 and §3.6).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TokenRequest<'a> {
     /// The `id` of the `<user-agent/>`.
     pub client: Option<&'a str>,
     /// The mechanism in `<request-token mechanism='…'/>`.
     pub mechanism: Option<&'a str>,
-    /// `true` for `<fast invalidate='true'/>`: the client's token ends.
+    /// Whether to revoke the client's current token (`<fast invalidate='true'/>`).
     pub invalidate: bool,
 }
 
-/// A new token for the client, for `<token/>`.
+/// A newly issued token, sent to the client in `<token/>`.
 #[derive(Clone)]
 pub struct IssuedToken {
-    /// The token.
+    /// The plaintext token, including its `secret-token:` prefix.
     pub token: String,
-    /// Expiry time.
+    /// When the token stops being accepted.
     pub expires_at: Timestamp,
 }
 
 impl fmt::Debug for IssuedToken {
-    /// Leaves out the token: it must not reach a log.
+    /// Omits the token to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("IssuedToken")
             .field("expires_at", &self.expires_at)
@@ -97,7 +97,7 @@ pub(crate) struct UsedToken {
     expires_at: Timestamp,
 }
 
-/// Key that derives tokens from their seeds.
+/// The HMAC key used to derive tokens from their seeds.
 struct TokenKey(Output);
 
 impl TokenKey {
@@ -105,7 +105,7 @@ impl TokenKey {
         Self(Hash::Sha256.hmac(secret, &[pepper]))
     }
 
-    /// Derives a token. RFC 8959: the `secret-token:` scheme marks it as a secret, so that leaked tokens can be found.
+    /// Derives a token. The `secret-token:` scheme (RFC 8959) makes leaked tokens easy to detect.
     fn token(&self, account: AccountId, mechanism: Mechanism, seed: &[u8]) -> String {
         let context: [&[u8]; 3] = [&account.get().to_be_bytes(), mechanism.as_str().as_bytes(), seed];
         format!(
@@ -116,7 +116,7 @@ impl TokenKey {
 }
 
 impl Inner {
-    /// Returns the key for tokens; `None` if this node does not have the pepper.
+    /// Returns the token derivation key, or `None` if this node lacks the pepper.
     async fn token_key(&self) -> Option<TokenKey> {
         let pepper = self.token_pepper.as_ref()?.get().await?;
         Some(TokenKey::new(&self.token_secret, &pepper))
@@ -135,14 +135,15 @@ impl Exchange {
             client: None,
             counter: None,
         });
-        let client = client.ok_or_else(|| Failure::malformed("a token needs the id of its <user-agent/>"))?;
+        let client = client.ok_or_else(|| Failure::malformed("token authentication requires a <user-agent/> ID"))?;
         let channel = bound.map_or(Some(&b""[..]), |bound| self.connection.channel().data(bound));
         let channel = channel.ok_or(Failure::not_authorized())?;
-        // Temporary, so that the client keeps its token. It is not offered tokens when it connects again.
+        // Use a temporary failure so that the client keeps its token. FAST will not be offered when it reconnects.
         let token_key = self.inner.token_key().await.ok_or_else(|| {
-            let text = "this server cannot check tokens now; log in with your password";
+            let text = "token authentication is temporarily unavailable; log in with your password";
             Failure::new(FailureCondition::TemporaryAuthFailure, text)
         })?;
+
         let (lookup, stored) = self.look_up_with_tokens(message.authcid, Some(&client)).await?;
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
         let (account, tokens) = (found.login.account, self.inner.storage.tokens());
@@ -154,10 +155,10 @@ impl Exchange {
             .iter()
             .position(is_match)
             .ok_or_else(|| match self.inner.storage.is_away() {
-                // Another node may have issued a newer one. The client must not drop it.
+                // A peer may have issued a newer token, so the client must not discard this one.
                 true => Failure::new(
                     FailureCondition::TemporaryAuthFailure,
-                    "the server cannot check this token now",
+                    "the server is temporarily unable to verify this token",
                 ),
                 false => Failure::not_authorized(),
             })?;
@@ -169,8 +170,9 @@ impl Exchange {
             return Err(Failure::not_authorized());
         }
         let authenticated = self.authorize(&lookup, found, None)?;
-        // XEP-0484 §3.5: using a token invalidates those issued before it.
-        // During an outage, that is left to the next login.
+
+        // XEP-0484 §3.5: using a token invalidates all earlier ones. During a database outage, this is deferred to the
+        // next login.
         if position == 0 && stored.len() > 1 && !self.inner.storage.is_away() {
             within_login_timeout(tokens.confirm(account, &client, used.id))
                 .await
@@ -194,7 +196,7 @@ impl Exchange {
 
     /// XEP-0484 §3.4: accepts a counter only if it is greater than all earlier ones, and stores it.
     async fn check_counter(&self, account: AccountId, token: TokenId, counter: u64) -> Result<(), Failure> {
-        let counter = i64::try_from(counter).map_err(|_| Failure::malformed("the counter is too great"))?;
+        let counter = i64::try_from(counter).map_err(|_| Failure::malformed("the counter is too large"))?;
         let tokens = self.inner.storage.tokens();
         let is_new = within_login_timeout(tokens.advance(account, token, counter)).await;
         let is_new = is_new.map_err(|error| unavailable(&error))?;
@@ -203,19 +205,23 @@ impl Exchange {
 }
 
 impl Authenticator {
-    /// Revokes the client's token if requested, and issues a new one if requested or due. Returns `None` also if this
-    /// node does not have the pepper, or cannot store the token. Call it as the last step of a login, before
-    /// `<success/>`.
+    /// Revokes the client's token if requested, and issues a new one if requested or due for rotation. Call this as the
+    /// last step of a login, before sending `<success/>`.
+    ///
+    /// Returns `None` if no token is needed, this node lacks the pepper, or the token cannot be stored.
     ///
     /// # Errors
-    /// If the token cannot be revoked, or if the password was changed since the client has proved to know it.
+    /// Fails if the token cannot be revoked, or if the password has changed since the client authenticated.
     pub async fn update_tokens(
         &self,
         authenticated: &Authenticated,
         request: TokenRequest<'_>,
     ) -> Result<Option<IssuedToken>, Failure> {
-        // A token would outlast a device password, or the token of an issuer.
-        let Some(account) = authenticated.account_id.filter(|_| !authenticated.is_delegated()) else {
+        // A FAST token would outlive the device password or bearer token used to obtain it.
+        if authenticated.is_delegated() {
+        return Ok(None);
+        }
+        let Some(account) = authenticated.account_id else {
             return Ok(None);
         };
         let used = authenticated.used_token.as_ref();
@@ -225,11 +231,12 @@ impl Authenticator {
                 .await
                 .map_err(|error| unavailable(&error))?;
         }
-        // During an outage, the client logs in without getting one.
-        let Some((client, mechanism)) = self
-            .token_to_issue(used, request)
-            .filter(|_| !self.inner.storage.is_away())
-        else {
+
+        // During a database outage, the login succeeds without a new token.
+        if self.inner.storage.is_away() {
+        return Ok(None);
+        }
+        let Some((client, mechanism)) = self.token_to_issue(used, request) else {
             return Ok(None);
         };
         let still_valid = used
@@ -243,13 +250,13 @@ impl Authenticator {
             revocations: authenticated.revocations_version,
         };
         match self.issue(&key, account, login, client, mechanism, still_valid).await {
-            // The database may answer queries, but store nothing.
+            // The database may be serving reads while failing writes.
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Ok(None),
             issued => issued.map(Some),
         }
     }
 
-    /// Client id and mechanism of the token to issue; `None` if none is requested or due.
+    /// Returns the client ID and mechanism for a new token, or `None` if none is requested or due.
     fn token_to_issue<'a>(
         &self,
         used: Option<&'a UsedToken>,
@@ -266,7 +273,10 @@ impl Authenticator {
                 mechanism.filter(|mechanism| matches!(mechanism, Mechanism::HashedToken(_)))?,
             ));
         }
-        let used = used.filter(|_| !request.invalidate)?;
+        if request.invalidate {
+        return None;
+        }
+        let used = used?;
         let rotate_below = settings.token_lifetime.saturating_sub(settings.token_rotation);
         (used.expires_at <= storage::later(self.inner.clock.now(), rotate_below))
             .then_some((used.client.as_str(), used.mechanism))
@@ -301,7 +311,7 @@ impl Authenticator {
     }
 }
 
-/// The client's id if it is valid: not empty, not too long, without NUL, and not reserved for device passwords.
+/// Returns the client ID unless it is empty, too long, contains NUL or is reserved for device passwords.
 fn valid_client_id(client: Option<&str>) -> Option<&str> {
     client
         .filter(|client| !client.is_empty() && client.len() <= CLIENT_MAX_BYTES && !client.contains('\0'))

@@ -1,5 +1,5 @@
-//! Time-based codes (RFC 6238) with the parameters that every app supports: SHA-1, six digits, 30 seconds. Uses the
-//! HMAC of the SCRAM code.
+//! Time-based one-time passwords (TOTP, RFC 6238), using the parameters that every authenticator app supports: SHA-1,
+//! six digits and 30-second steps. Reuses the SCRAM HMAC implementation.
 
 use data_encoding::BASE32_NOPAD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -11,19 +11,19 @@ const SECRET_BYTES: usize = 20;
 /// RFC 6238 §4.1: lifetime of a code.
 const STEP_SECS: i64 = 30;
 const DIGITS: usize = 6;
-/// RFC 6238 §5.2: accepts one step earlier and later, because clocks differ and typing takes time.
+/// Steps accepted on either side of the current one, to allow for clock skew and typing time (RFC 6238 §5.2).
 const STEPS_ASIDE: i64 = 1;
 
-/// Characters that a URI has only in encoded form (RFC 3986 §2.3).
+/// Characters that must be percent-encoded in a URI (RFC 3986 §2.3).
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Creates a secret.
+/// Generates a random shared secret.
 #[must_use]
 pub fn secret() -> Vec<u8> {
     base::random::bytes::<SECRET_BYTES>().to_vec()
 }
 
-/// Secret in groups of letters, for typing into an app.
+/// Formats a secret as base32 in groups of four, for manual entry into an authenticator app.
 #[must_use]
 pub fn grouped(secret: &[u8]) -> String {
     let text = BASE32_NOPAD.encode(secret);
@@ -31,7 +31,7 @@ pub fn grouped(secret: &[u8]) -> String {
     groups.collect::<Vec<_>>().join(" ")
 }
 
-/// URI for the QR code.
+/// Builds the `otpauth:` provisioning URI shown in the QR code.
 #[must_use]
 pub fn uri(secret: &[u8], account: &str) -> String {
     let account = utf8_percent_encode(account, RESERVED);
@@ -39,7 +39,7 @@ pub fn uri(secret: &[u8], account: &str) -> String {
     format!("otpauth://totp/Hearth:{account}?secret={secret}&issuer=Hearth&algorithm=SHA1&digits=6&period=30")
 }
 
-/// Finds the time step of a code near this time. Compares in constant time.
+/// Returns the time step near `now` that `code` is valid for, if any. Codes are compared in constant time.
 #[must_use]
 pub fn step_of(secret: &[u8], code: &str, now: jiff::Timestamp) -> Option<i64> {
     let now = now.as_second().div_euclid(STEP_SECS);
@@ -47,7 +47,7 @@ pub fn step_of(secret: &[u8], code: &str, now: jiff::Timestamp) -> Option<i64> {
     (now - STEPS_ASIDE..=now + STEPS_ASIDE).filter(is_it).max()
 }
 
-/// Code for a time step: six digits from its hash (RFC 4226 §5.3).
+/// Computes the six-digit code for a time step (RFC 4226 §5.3).
 fn code_of(secret: &[u8], step: i64) -> String {
     let hash = Hash::Sha1.hmac(secret, &[&step.to_be_bytes()]);
     let at = usize::from(hash[hash.len() - 1] & 0xf);
@@ -59,7 +59,7 @@ fn code_of(secret: &[u8], step: i64) -> String {
 mod tests {
     use super::*;
 
-    /// Test vectors of RFC 6238, appendix B. Its codes have eight digits; these are the last six.
+    /// Test vectors from RFC 6238 appendix B, truncated from eight digits to the last six.
     #[test]
     fn codes_match_the_rfc_test_vectors() {
         let secret = b"12345678901234567890";

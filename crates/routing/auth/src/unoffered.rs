@@ -1,4 +1,4 @@
-//! Clients that insist on a mechanism which is not offered. Administrators see that as the reason of the failed login.
+//! Reports logins that use a mechanism that was not offered, so that administrators can see why they failed.
 
 use std::sync::Arc;
 
@@ -31,8 +31,7 @@ impl Inner {
     }
 }
 
-/// Finds the username in the first message of PLAIN or of any SCRAM mechanism, also of one that this server does not
-/// know.
+/// Extracts the username from the first message of PLAIN or any SCRAM variant, including unsupported ones.
 fn username_in(mechanism: &str, message: &[u8]) -> Option<String> {
     let message = std::str::from_utf8(message).ok()?;
     if mechanism == "PLAIN" {
@@ -41,7 +40,7 @@ fn username_in(mechanism: &str, message: &[u8]) -> Option<String> {
     if !mechanism.starts_with("SCRAM-") {
         return None;
     }
-    // RFC 5802 §5.1: a comma and an equals sign in the name are encoded.
+    // RFC 5802 §5.1: commas and equals signs in the username are escaped.
     let name = message.split(',').find_map(|part| part.strip_prefix("n="))?;
     Some(name.replace("=2C", ",").replace("=3D", "="))
 }

@@ -1,4 +1,4 @@
-//! XEP-0480: SASL Upgrade Tasks. A client that has logged in with old keys sends stronger ones.
+//! SASL Upgrade Tasks (XEP-0480), which let a client that authenticated with outdated keys supply stronger ones.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,10 +19,10 @@ pub enum Upgrade {
 }
 
 impl Upgrade {
-    /// All tasks. They are announced to every client, so that the list does not show which keys an account has.
+    /// All tasks. These are advertised to every client, so that the list does not reveal which keys an account has.
     pub const ALL: [Self; 1] = [Self::ScramSha256];
 
-    /// The task's name.
+    /// Returns the task name used on the wire.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -30,7 +30,7 @@ impl Upgrade {
         }
     }
 
-    /// Tasks for keys that are missing or have too few iterations.
+    /// Returns the tasks needed to replace keys that are missing or have too few iterations.
     pub(crate) fn due(credentials: &Credentials, settings: &Settings) -> Vec<Self> {
         let is_current = |keys: &ScramKeys| keys.iterations >= settings.iterations;
         if credentials.sha256.as_ref().is_some_and(is_current) {
@@ -66,14 +66,14 @@ impl FromStr for Upgrade {
 /// Parameters that the client needs for its task: `<salt iterations='…'/>` (XEP-0480 §4).
 #[derive(Debug, Clone)]
 pub struct UpgradeTask {
-    /// The salt.
+    /// A freshly generated random salt.
     pub salt: Vec<u8>,
-    /// The iteration count.
+    /// The PBKDF2 iteration count.
     pub iterations: u32,
 }
 
 impl Authenticator {
-    /// Creates the salt and iteration count with which the client derives its new key.
+    /// Generates the parameters that the client uses to derive its new key.
     #[must_use]
     pub fn begin_upgrade(&self, upgrade: Upgrade) -> UpgradeTask {
         let Upgrade::ScramSha256 = upgrade;
@@ -87,8 +87,8 @@ impl Authenticator {
     /// Derives keys from the `SaltedPassword` that the client sends, and stores them.
     ///
     /// # Errors
-    /// `malformed-request` if it has the wrong length, `temporary-auth-failure` if the database fails, and
-    /// `not-authorized` if the account was deleted or its password changed in the meantime.
+    /// Returns `malformed-request` if `salted_password` has the wrong length, `temporary-auth-failure` on a database
+    /// error, and `not-authorized` if the account was deleted or its password changed in the meantime.
     #[crate::boxed]
     pub async fn finish_upgrade(
         &self,
@@ -97,14 +97,14 @@ impl Authenticator {
         salted_password: &[u8],
     ) -> Result<(), Failure> {
         if salted_password.len() != Hash::Sha256.output_bytes() {
-            return Err(Failure::malformed("the salted password is not 32 bytes long"));
+            return Err(Failure::malformed("the salted password must be 32 bytes long"));
         }
         let account = authenticated.account_id.ok_or(Failure::not_authorized())?;
         let keys = DerivedKeys::from_salted(Hash::Sha256, salted_password);
         let accounts = self.inner.storage.accounts();
         let credentials = within_login_timeout(accounts.credentials(account)).await;
         let credentials = credentials.map_err(|error| unavailable(&error))?;
-        // The password may have been changed in the meantime. Then the keys of the old one must not be stored.
+        // If the password has changed since login, keys derived from the old one must not be stored.
         let credentials = credentials.filter(|credentials| authenticated.is_proven(credentials));
         let credentials = credentials.ok_or(Failure::not_authorized())?;
         let sha256 = Some(scram_keys(task.salt, task.iterations, &keys));
@@ -122,7 +122,7 @@ impl Authenticator {
 }
 
 impl Authenticated {
-    /// Returns `true` if the client proved to know the password of these credentials.
+    /// Returns `true` if this login was verified against `credentials`.
     fn is_proven(&self, credentials: &Credentials) -> bool {
         let proven = self.proven.as_ref();
         proven.is_some_and(|proven| {

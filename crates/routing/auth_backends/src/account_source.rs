@@ -1,4 +1,4 @@
-//! The interface of a source of accounts.
+//! The interface that every authentication backend implements.
 
 use std::{any::Any, collections::BTreeMap};
 
@@ -9,69 +9,71 @@ use storage::StorageError;
 
 use crate::LeftOut;
 
-/// Maximum number of people in a source, and of groups.
+/// Maximum number of users in a backend. The same limit applies to groups.
 pub(crate) const ENTRIES_MAX: usize = 200_000;
 
-/// A place with people, such as an LDAP directory. Names are as the source writes them: `o'brien`.
+/// An external user store, such as an LDAP directory. Names use the backend's own unescaped spelling, such as
+/// `o'brien`.
 ///
-/// The caller limits the time and the number of requests, escapes names, and never passes an empty password.
+/// The caller handles timeouts, concurrency limits and JID escaping, and never passes an empty password.
 #[async_trait]
 pub trait AccountSource: Any + Send + Sync {
-    /// Looks for one person, and checks the password if there is one.
+    /// Looks up a user and verifies their password, if one is given.
     async fn find(&self, _name: &str, _password: Option<&str>) -> Result<Answer, SourceError> {
         Ok(Answer::Unknown)
     }
 
-    /// Adds everybody to `listing`. Those who were added count even if this fails. Without a complete list, the
-    /// comparison asks about each account.
+    /// Adds all users to `listing`. Entries added before an error are still used. If the listing is incomplete, the
+    /// sync falls back to looking up each account individually.
     async fn list(&self, _listing: &mut Listing) -> Result<(), SourceError> {
         Ok(())
     }
 
-    /// Reads the photo of somebody who has a [`Person::photo_version`]: JPEG or PNG.
+    /// Fetches the JPEG or PNG photo of a user with a [`Person::photo_version`].
     async fn photo(&self, _name: &str) -> Result<Option<Vec<u8>>, SourceError> {
         Ok(None)
     }
 
-    /// Checks that the source answers.
+    /// Checks that the backend is responding.
     async fn probe(&self) -> Result<(), SourceError> {
         self.find("hearth-probe", None).await.map(drop)
     }
 }
 
-/// Answer of a source about a name.
+/// The result of looking up a username in a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// The person may log in. If a password was sent, it is correct.
+    /// The user may log in, and the password, if given, is correct.
     Accepted(Box<Person>),
-    /// The password is wrong.
+    /// The password does not match.
     Wrong,
-    /// The person may not log in. Only their name and identity are used.
+    /// The user is disabled. Only their name and identity are used.
     Disabled(Box<Person>),
-    /// The source has nobody with this name.
+    /// The backend has no user with this name.
     Unknown,
 }
 
-/// Somebody whom a source knows.
+/// A user record returned by a backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Person {
-    /// The name for logins.
+    /// The login name, as spelled in the backend.
     pub name: String,
     /// Data for the vCard and for rosters.
     pub profile: Profile,
-    /// Names of the person's groups. `None`: not known now, so they stay as they are.
+    /// The user's group names. `None` means unknown and leaves memberships unchanged.
     pub groups: Option<Vec<String>>,
-    /// A text that changes with the password. Earlier logins end then. It is stored, so it must not reveal the password.
+    /// An opaque value that changes with the password, which revokes existing logins. It is stored, so it must not
+    /// reveal the password.
     pub password_version: Option<String>,
-    /// Whether `password_version` also changes with any other attribute of the person's entry.
+    /// Whether `password_version` also changes when other attributes of the user change.
     pub is_password_version_coarse: bool,
-    /// A text that changes with the photo; empty without a photo. `None`: not known now.
+    /// An opaque value that changes with the photo. Empty if there is no photo, and `None` if unknown.
     pub photo_version: Option<String>,
-    /// What distinguishes this person from others whose names map to the same address.
+    /// Distinguishes this user from others whose names map to the same JID.
     pub identity: Identity,
 }
 
-/// A person's stable identity within one backend.
+/// A user's stable identity within one backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Identity {
     /// An opaque ID that is never reassigned, such as `entryUUID` (RFC 4530) or `sub` (RFC 7519 §4.1.2).
@@ -82,7 +84,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// Wraps a backend's ID. An empty one counts as missing.
+    /// Wraps a backend's ID, treating an empty string as no ID.
     #[must_use]
     pub fn from_id(id: &str) -> Self {
         if id.is_empty() {
@@ -93,10 +95,10 @@ impl Identity {
     }
 }
 
-/// Data about a person. Unknown parts are empty.
+/// A user's profile. Unknown fields are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 pub struct Profile {
     pub full_name: String,
     pub given_name: String,
@@ -104,37 +106,37 @@ pub struct Profile {
     pub email: String,
 }
 
-/// The people in a source.
+/// The users and groups enumerated from a backend.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// Those who may log in.
+    /// Users who may log in.
     pub people: Vec<Person>,
-    /// Names of those who may not.
+    /// Names of disabled users.
     pub disabled: Vec<String>,
-    /// Entries that cannot be used.
+    /// Unusable entries, each with a reason.
     pub left_out: Vec<LeftOut>,
-    /// Descriptions of groups, by name. A group that stands here exists even without members.
+    /// Group descriptions by name. Groups listed here are created even if they have no members.
     pub groups: BTreeMap<String, String>,
-    /// Whether nobody is missing.
+    /// Whether the listing includes every user.
     pub is_complete: bool,
 }
 
-/// Reason why there is no answer. It never counts as a wrong password.
+/// A backend request failure. These never count as a wrong password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// The source is away, its answer cannot be used, or its settings are wrong.
+    /// The backend is unavailable, is misconfigured or sent an unusable response.
     Failed(Text),
-    /// Something is wrong with one person. The source works for others.
+    /// The problem is specific to one user, and the backend is otherwise healthy.
     Entry(Text),
 }
 
 impl SourceError {
     pub(crate) fn ambiguous(name: &str) -> Self {
-        Self::Entry(text!("several entries have the name {name}"))
+        Self::Entry(text!("multiple entries have the name {name}"))
     }
 
     pub(crate) fn too_many() -> Self {
-        Self::Failed(text!("the source has more than {max} entries", max = ENTRIES_MAX))
+        Self::Failed(text!("the backend has more than {max} entries", max = ENTRIES_MAX))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Creating, updating and closing the accounts of people in a source.
+//! Provisions, updates and deprovisions accounts for backend users.
 
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
@@ -19,18 +19,19 @@ use crate::{
     vcard,
 };
 
-/// Attempts to change an account that other logins change at the same time.
+/// Maximum number of attempts to update an account when racing with concurrent logins.
 pub(crate) const ATTEMPTS: usize = 5;
 
-/// The last answers about a person: [`SourceLink::data`].
+/// The last known backend state for a user, stored as JSON in [`SourceLink::data`].
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Remembered {
-    /// As the source writes it. The localpart does not always tell that: `straße` becomes `strasse`.
+    /// The name as spelled in the backend. It cannot always be recovered from the localpart, since `straße` becomes
+    /// `strasse`.
     pub(crate) name: String,
     profile: Profile,
     photo_version: String,
-    /// `None` until the source has told it, as in accounts from before schema 14.
+    /// `None` until the backend first reports it, for example in accounts that predate schema 14.
     password_version: Option<String>,
     /// Digest of the groups at the last login.
     groups: String,
@@ -38,16 +39,17 @@ pub(crate) struct Remembered {
     pub(crate) identities: Identities,
 }
 
-/// The reason for an update.
+/// The event that caused an account update.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occasion {
-    /// The answer is about one person, and fresh.
+    /// A fresh lookup of a single user.
     Login,
-    /// The comparison writes the groups itself. It also restores vCards that users have edited.
+    /// A sync, which writes groups separately. If `has_profile` is false, the user has edited their vCard and the
+    /// backend's profile is restored.
     Comparison { has_profile: bool },
 }
 
-/// The name of an account's person in its source; empty if it is not known.
+/// Returns the account's username in its backend, or an empty string if it is unknown.
 pub(crate) fn known_name(account: Option<&Existing>) -> String {
     account
         .map(|account| Remembered::of(&account.link).name)
@@ -55,7 +57,8 @@ pub(crate) fn known_name(account: Option<&Existing>) -> String {
 }
 
 impl Sources {
-    /// Creates or updates the account of somebody who logs in. The source may have the account.
+    /// Creates or updates a user's account at login. The caller must have checked that this backend may claim the
+    /// account.
     pub(crate) async fn admit(
         &self,
         source: &Source,
@@ -78,6 +81,7 @@ impl Sources {
                 Err(why) => refusal = Some(why),
             }
         }
+
         for _ in 0..ATTEMPTS {
             if let Some(account) = &account
                 && let Some(change) = self.update(source, jid, account, person, Occasion::Login).await?
@@ -92,7 +96,7 @@ impl Sources {
         Err(changed_meanwhile())
     }
 
-    /// Creates accounts with their vCards. Returns each account's ID, or the reason why its name is unavailable.
+    /// Creates accounts and their vCards. Returns each account's ID, or the reason its name is unavailable.
     pub(crate) async fn create(
         &self,
         source: &Source,
@@ -127,6 +131,7 @@ impl Sources {
                 names: Some(names),
             })
             .collect();
+
         let lookalikes = if source.common.trusts_names {
             Lookalikes::Allowed
         } else {
@@ -144,6 +149,7 @@ impl Sources {
                 ..NewAccount::open(host, jid.local().unwrap_or_default(), &no_keys)
             })
             .collect();
+
         let ids = self.storage.accounts().add_many(&new).await?;
         let mut results = Vec::new();
         for (id, new) in ids.into_iter().zip(&new) {
@@ -160,7 +166,8 @@ impl Sources {
         Ok(results)
     }
 
-    /// Makes an account follow its person, and gives it to the source. `None` if it was changed since it was read.
+    /// Updates an account from its backend record and links it to that backend. Returns `None` if the account was
+    /// modified concurrently.
     pub(crate) async fn update(
         &self,
         source: &Source,
@@ -180,11 +187,12 @@ impl Sources {
         if link == Link::Replacement {
             noticed = Some(RevocationEvent::IdentityReplaced);
         }
-        // Many tokens have no profile at all.
+
+        // Many tokens carry no profile, in which case the stored one is kept.
         let profile = Some(person.profile.cleaned())
             .filter(|it| *it != Profile::default())
             .unwrap_or_else(|| before.profile.clone());
-        // A photo that cannot be read must not delay a revocation.
+        // Skip the photo if a revocation is pending, so that a failing fetch cannot delay it.
         let photo_version = person
             .photo_version
             .as_ref()
@@ -202,12 +210,14 @@ impl Sources {
                     (profile, photo_version.unwrap_or(&before.photo_version).clone());
             }
         }
-        if let Some(groups) = person.groups.as_ref().filter(|_| occasion == Occasion::Login) {
+
+        if occasion == Occasion::Login && let Some(groups) = &person.groups {
             after.groups = digest(&groups.join("\0"));
             if after.groups != before.groups || account.link.left_at.is_some() {
                 Box::pin(self.update_groups_of(source, account.id, groups)).await?;
             }
         }
+
         if after == before && !is_taken_over && account.link.left_at.is_none() {
             return Ok(Some(AccountChange::SameCredentials));
         }
@@ -220,7 +230,7 @@ impl Sources {
             return Ok(None);
         }
         if is_taken_over {
-            tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has taken over an account");
+            tracing::info!(target: "sources", account = %jid, source = source.name(), "backend adopted an existing account");
         }
         Ok(Some(if is_taken_over || noticed.is_some() {
             self.access_changed(jid, account.id).await;
@@ -230,8 +240,8 @@ impl Sources {
         }))
     }
 
-    /// Ties the account of another source to the person of an issuer, or checks that it is the same one.
-    /// `current` saves a query if the caller has the account.
+    /// Links an issuer's identity to an account that another backend manages, or verifies the existing link. Passing
+    /// the account as `current` saves a query.
     pub(crate) async fn link_shared(
         &self,
         source: &Source,
@@ -313,7 +323,7 @@ impl Sources {
         Ok(account.link.left_at.is_none())
     }
 
-    /// Ends the access of somebody whom the source does not let in any more. The data stays.
+    /// Revokes access for a user who is no longer active in the backend. Their data is retained.
     pub(crate) async fn mark_left(&self, source: &Source, jid: &Jid, account: &Existing) -> Result<(), SourceError> {
         if account.belongs_to(source) && account.link.left_at.is_some() {
             return Ok(());
@@ -324,9 +334,9 @@ impl Sources {
             ..account.link.clone()
         };
 
-        // The last owner must be able to return. So must an SSO user, because an expired refresh token looks like a
-        // dismissal (RFC 6749 §5.2); `follow_role` handles roles from claims. Without a stable ID, a successor with
-        // the same name would inherit the role.
+        // The last owner must be able to return with their role. The same goes for SSO users, because an expired
+        // refresh token is indistinguishable from a removed user (RFC 6749 §5.2); `follow_role` handles roles from
+        // claims. Both require a stable ID, or a successor with the same name would inherit the role.
         let has_stable_id = matches!(Remembered::of(&link).identities.get(source), Some(Identity::Id(_)));
         let accounts = self.storage.accounts();
         let is_sso = source.provider().is_some();
@@ -339,7 +349,7 @@ impl Sources {
         if !is_stored {
             return Err(changed_meanwhile());
         }
-        tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has dropped a person; their sessions end");
+        tracing::info!(target: "sources", account = %jid, source = source.name(), "user is no longer active in the backend; closing their sessions");
         self.access_changed(jid, account.id).await;
         Ok(())
     }
@@ -352,7 +362,7 @@ impl Sources {
 }
 
 impl Existing {
-    /// A copy with changed identities. Nothing is stored yet.
+    /// Returns a copy with `change` applied to its identities, without storing it.
     pub(crate) fn with_identities(&self, change: impl FnOnce(&mut Identities)) -> Self {
         let mut remembered = Remembered::of(&self.link);
         change(&mut remembered.identities);
@@ -371,11 +381,13 @@ impl Remembered {
         serde_json::from_str(&link.data).unwrap_or_default()
     }
 
-    /// Takes over the person's password version, and returns the event if it has changed. A sync reads the accounts before
-    /// the backend's list, so `relink` rejects a version that is older than that of a concurrent login.
+    /// Records the user's password version and returns a revocation event if it changed.
+    ///
+    /// A sync reads accounts before listing the backend, so `relink` rejects a version that a concurrent login has
+    /// superseded.
     fn follow_password(&mut self, person: &Person, occasion: Occasion) -> Option<RevocationEvent> {
         let version = person.password_version.as_ref()?;
-        // Some directories touch the entry at every bind, so each sync would log the person out.
+        // Some directories touch the entry on every bind, which would log the user out at each sync.
         if person.is_password_version_coarse && occasion != Occasion::Login && self.password_version.is_some() {
             return None;
         }
@@ -390,7 +402,7 @@ impl Remembered {
     }
 
     fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("it has only texts")
+        serde_json::to_string(self).expect("link data is always serializable")
     }
 
     fn link(&self, source: &Source) -> SourceLink {
@@ -403,11 +415,11 @@ impl Remembered {
     }
 }
 
-/// A short text that changes with a long one.
+/// Returns a short hash for change detection.
 pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..8])
 }
 
 pub(crate) fn changed_meanwhile() -> SourceError {
-    text!("an account was changed at the same time; try again").into()
+    text!("an account was modified concurrently; try again").into()
 }

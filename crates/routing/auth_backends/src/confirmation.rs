@@ -1,5 +1,4 @@
-//! The comparison with a provider of single sign-on. It has no list, so it is asked about each person with their refresh
-//! token.
+//! Sync for SSO providers. A provider cannot list its users, so each user is revalidated with their refresh token.
 
 use std::time::Duration;
 
@@ -20,20 +19,20 @@ use crate::{
     source::Source,
 };
 
-/// Time for which somebody keeps access if the provider cannot be asked about them.
+/// Grace period during which a user who cannot be revalidated keeps access.
 const UNCONFIRMED_MAX: Duration = storage::days(7);
-/// People that are read together. If the provider answers for none of them, the comparison ends.
+/// Number of sign-ons read per page. The sync stops if the provider is unavailable for an entire page.
 const SIGN_ONS_AT_ONCE: u32 = 16;
 
-/// The answer of a provider about one person.
+/// The result of revalidating one user.
 enum Standing {
     Confirmed(Jid),
-    /// The sign-on as it is stored after the question.
+    /// Holds the sign-on as stored after the request, which may have rotated its refresh token.
     Refused(SignOn),
 }
 
 impl Sources {
-    /// Asks the provider about everybody who has signed on, and ends the access of those whom it refuses.
+    /// Revalidates every user who has signed in, and revokes access for those the provider rejects.
     pub(crate) async fn confirm_sign_ons(
         &self,
         order: &Order,
@@ -61,9 +60,11 @@ impl Sources {
                 break;
             }
         }
+
         if report.people_count == 0 && refused.len() > VANISHED_MAX {
             report.add_problem(text!(
-                "the provider refuses everybody, so nobody is logged out for 7 days: check client_id and required_claim"
+                "the provider rejected every user, so logouts are suspended for 7 days; check client_id and \
+                 required_claim"
             ));
             refused.retain(|sign_on| self.is_overdue(sign_on));
         }
@@ -75,10 +76,10 @@ impl Sources {
         Ok(())
     }
 
-    /// Ends the roles, sessions, tokens and device passwords that have come from a removed source.
+    /// Revokes the roles, sessions, tokens and device passwords obtained through a removed backend.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn forget(&self, source: &SourceConfig) -> Result<(), SourceError> {
         self.revoke_roles(source).await?;
@@ -93,6 +94,7 @@ impl Sources {
             }
             tokio::task::coop::consume_budget().await;
         }
+
         loop {
             let page = accounts
                 .sign_ons(host, &source.name, AccountId::new(0), SIGN_ONS_AT_ONCE)
@@ -125,6 +127,7 @@ impl Sources {
         if !order.is_shared_with(source, &account) && !account.belongs_to(source) {
             return Ok(Standing::Refused(sign_on));
         }
+
         let identity = match claims.identity() {
             // OpenID Connect Core §12.2: the ID token is optional here. The refresh token then identifies the user.
             Identity::Name => Remembered::of(&account.link).identities.get(source).unwrap_or_default(),
@@ -137,6 +140,7 @@ impl Sources {
         if self.verdict(&Claim::new(source, &jid, &account, &subject).shared(), true) != Ok(Link::Same) {
             return Ok(Standing::Refused(sign_on));
         }
+
         self.follow_role(&source.config, account.id, &jid, role).await?;
         if account.belongs_to(source)
             && let Ok(person) = provider.issuer.person(&claims)
@@ -147,7 +151,8 @@ impl Sources {
         Ok(Standing::Confirmed(jid))
     }
 
-    /// The present claims of a person. `None` if the provider has dropped them. `sign_on` gets their new refresh token.
+    /// Fetches a user's current claims and updates `sign_on` with the new refresh token. Returns `None` if the provider
+    /// has revoked the user's access.
     async fn ask_again(
         &self,
         source: &Source,
@@ -156,12 +161,12 @@ impl Sources {
     ) -> Result<Option<Claims>, SourceError> {
         let Some(sealed) = &sign_on.refresh_token else {
             return Err(SourceError::Entry(text!(
-                "the provider issues no refresh tokens, so device passwords expire 7 days after the last sign-on: \
-                 allow offline_access at the provider"
+                "the provider does not issue refresh tokens, so device passwords expire 7 days after the last \
+                 sign-on; allow offline_access at the provider"
             )));
         };
         let token = self.sealing.open(&context(source, sign_on.account), sealed).await;
-        let token = token.map_err(|error| SourceError::Entry(text!("a refresh token cannot be read: {error}")))?;
+        let token = token.map_err(|error| SourceError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
             let _uninterrupted = self.refreshes.read().await;
             let Some(tokens) = source
@@ -204,7 +209,7 @@ impl Sources {
     async fn end_sign_on(&self, source: &SourceConfig, account: AccountId) -> Result<(), SourceError> {
         self.storage.accounts().end_sign_on(account, &source.name).await?;
         if let Some((_, jid)) = self.account_at(&source.host, account).await? {
-            tracing::info!(target: "sources", account = %jid, source = source.name, "a single sign-on has ended, with its device passwords");
+            tracing::info!(target: "sources", account = %jid, source = source.name, "revoked an SSO login and its device passwords");
             self.access_changed(&jid, account).await;
         }
         Ok(())

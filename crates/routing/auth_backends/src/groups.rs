@@ -1,4 +1,4 @@
-//! Shared groups from a source. Their members see each other in their rosters, until an administrator changes that.
+//! Shared groups synced from a backend. By default, members appear in each other's rosters.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -7,24 +7,24 @@ use storage::{AccountId, Group, GroupConfig, GroupNumber, Groups, HostId, ShownT
 
 use crate::{SourceError, Sources, source::Source, vcard::clean};
 
-/// Members that one transaction adds, and one query reads. Other writers wait for it.
+/// Number of members added per transaction, kept small because it blocks other writers. Reads use a multiple of this.
 const MEMBERS_AT_ONCE: u32 = 250;
-/// A new group with more members is not shown in rosters at first. Each login would send presence to all of them.
+/// New groups larger than this start out hidden from rosters, since every login would send presence to all members.
 const SHOWN_MEMBERS_MAX: usize = 1_000;
 
-/// The groups that a comparison has found.
+/// The groups and memberships found by a sync.
 #[derive(Default)]
 pub(crate) struct Memberships {
-    /// Description and localparts of the members, by the name of the group.
+    /// Description and member localparts, by group name.
     pub(crate) groups: BTreeMap<String, (String, BTreeSet<String>)>,
-    /// Accounts whose groups are known, by localpart. Others stay where they are.
+    /// Accounts whose groups are known, by localpart. Memberships of other accounts are left unchanged.
     pub(crate) known: HashMap<String, AccountId>,
-    /// Whether groups that were not found no longer exist.
+    /// Whether `groups` is exhaustive, so that missing groups can be deleted.
     pub(crate) is_complete: bool,
 }
 
 impl Sources {
-    /// Makes the groups of a source equal to those that were found. `stored` are those of its host.
+    /// Reconciles a backend's groups with `found`. `stored` lists the host's existing groups.
     pub(crate) async fn update_groups(
         &self,
         source: &Source,
@@ -50,7 +50,8 @@ impl Sources {
         self.show_groups().await
     }
 
-    /// Makes these the groups that one account has from a source. One that cannot be taken over does not keep it out.
+    /// Sets one account's memberships in a backend's groups. Groups that cannot be synced are logged and skipped, so
+    /// that they do not block the login.
     pub(crate) async fn update_groups_of(
         &self,
         source: &Source,
@@ -68,6 +69,7 @@ impl Sources {
         if wanted.is_empty() && surplus.is_empty() {
             return Ok(());
         }
+
         let stored = groups.list(host).await?;
         for group in &stored {
             if is_of(group, source) && surplus.iter().any(|it| it.group == group.name) {
@@ -81,16 +83,17 @@ impl Sources {
                 Ok::<_, SourceError>(groups.add_members(number, &[account]).await?)
             };
             if let Err(error) = join.await {
-                tracing::warn!(target: "sources", source = source.name(), group = name, %error, "a group is not taken over");
+                tracing::warn!(target: "sources", source = source.name(), group = name, %error, "failed to sync a group");
             }
         }
         self.show_groups().await
     }
 
-    /// Fails if a source may not have the group with this name. Its people would get the rights of another group.
+    /// Fails if the backend may not manage a group with this name, which prevents its users from gaining an unrelated
+    /// group's permissions.
     pub(crate) fn check_group(&self, source: &Source, stored: &[Group], name: &str) -> Result<(), Text> {
         if name.chars().all(|character| character == '.') {
-            return Err(text!("a group cannot have this name"));
+            return Err(text!("invalid group name"));
         }
         match stored
             .iter()
@@ -131,7 +134,7 @@ impl Sources {
             viewers: Vec::new(),
         };
         groups.create_from(Some(source.name()), host, name, &config).await?;
-        // A login, or an administrator, may have been quicker.
+        // A concurrent login or an administrator may have created the group first.
         let created = groups.get(host, name).await?.filter(|group| is_of(group, source));
         Ok(created.ok_or_else(foreign_group)?.number)
     }
@@ -156,6 +159,7 @@ impl Sources {
                 };
             }
         }
+
         let new = wanted
             .iter()
             .filter(|member| !kept.contains(*member))
@@ -167,7 +171,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Updates the rosters at this server now. The others notice the change in the database.
+    /// Refreshes shared rosters on this node immediately. Peers pick up the change from the database.
     async fn show_groups(&self) -> Result<(), SourceError> {
         if let Some(router) = self.router() {
             router.refresh_sharing().await?;
@@ -181,5 +185,5 @@ fn is_of(group: &Group, source: &Source) -> bool {
 }
 
 fn foreign_group() -> Text {
-    text!("a group with this name exists already, and is not from this source")
+    text!("a group with this name already exists and is not managed by this backend")
 }

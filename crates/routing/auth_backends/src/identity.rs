@@ -1,8 +1,8 @@
-//! Which backend identity owns an account.
+//! Determines which backend identity owns an account.
 //!
 //! Invariant: an account has at most one identity per backend, and only an owner's [`Approval`] replaces it. A name
-//! merely locates the account, because many names map to one address. [`decide`] is the only place that compares
-//! identities; logins, lookups, syncs and re-confirmations all act on its result.
+//! merely locates the account, because many names map to one JID. [`decide`] is the only place that compares
+//! identities; logins, lookups, syncs and SSO revalidation all act on its result.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Identity, Person, SourceError, Sources, accounts::Remembered, registry::Existing, source::Source};
 
-/// Decides whether a person may use the existing account that their name maps to.
+/// Decides whether a backend user may use the existing account that their name maps to.
 fn decide(facts: &Facts<'_>, person: &Person) -> Result<Link, Refusal> {
     let is_approved = facts.approval.is_some_and(|approval| match &approval.name {
         Some(name) => *name == person.name,
@@ -45,49 +45,51 @@ fn decide(facts: &Facts<'_>, person: &Person) -> Result<Link, Refusal> {
     }
 }
 
-/// An accepted identity, compared with the stored one.
+/// The relationship between an accepted identity and the stored one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
     Same,
     First,
-    /// An owner has approved it in place of another identity.
+    /// An owner approved this identity as a replacement for the stored one.
     Replacement,
 }
 
+/// The reason a backend user cannot be linked to an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
     OtherId,
     OtherName,
     /// The user left before an ID was stored, so a returning user is indistinguishable from a successor.
     Leaver,
+    /// The account has an administrator role, so linking it requires an owner's approval.
     Administrator,
-    /// The backend has stopped sending IDs. This is a misconfiguration, which ends no access.
+    /// The backend has stopped sending IDs. This is treated as a misconfiguration and does not revoke access.
     MissingId,
 }
 
-/// What a backend wants of an account.
+/// The relationship between a backend and the account it claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Relation {
-    /// It already manages the account.
+    /// The backend already manages the account.
     Holder,
-    /// It would manage the account from now on.
+    /// The backend would adopt the account.
     Takeover,
-    /// It is an issuer that logs in to another backend's account (`linked_backends`).
+    /// The backend is an issuer that authenticates another backend's account (`linked_backends`).
     Shared,
 }
 
-/// An account's stored identities. The maps are keyed by [`authority`].
+/// An account's stored identities. The maps are keyed by each backend's ID namespace.
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Identities {
-    /// Stable IDs. 0.1.0 stored those of issuers under this field name.
+    /// Stable IDs. The field name dates from 0.1.0, which stored issuer subjects here.
     subjects: BTreeMap<String, String>,
     /// Exact names, for backends without IDs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     names: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     approvals: BTreeMap<String, Approval>,
-    /// Whether a sync has looked for the identity of a user who left. 0.1.0 did not.
+    /// Whether a sync has looked up the departed user's identity, which 0.1.0 did not do.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_departure_recorded: bool,
 }
@@ -95,7 +97,7 @@ pub(crate) struct Identities {
 /// An owner's single-use permission to link a new identity.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Approval {
-    /// The exact name in the backend. `None`: the account's own name.
+    /// The exact backend username, or `None` for the account's own name.
     pub(crate) name: Option<String>,
     pub(crate) expires_at: Timestamp,
 }
@@ -109,7 +111,7 @@ struct Facts<'a> {
     /// The account's name in this backend (by default its unescaped localpart), and in the backend that manages it.
     own_names: [&'a str; 2],
     spelling: Spelling,
-    /// Whether the person has a subject from an issuer, and the account has IDs only from elsewhere.
+    /// Whether the user has a subject from an issuer while all the account's stored IDs come from elsewhere.
     is_new_issuer: bool,
     has_left: bool,
     is_administrator: bool,
@@ -118,7 +120,7 @@ struct Facts<'a> {
 /// How closely a name must match the account's for a first link.
 #[derive(Clone, Copy)]
 enum Spelling {
-    /// An issuer cannot be asked whether it has both `Kim` and `kim`.
+    /// Used for issuers, which cannot be queried to find out whether both `Kim` and `kim` exist.
     Exact,
     AnyCase,
     /// The operator vouches for the backend's names.
@@ -136,7 +138,7 @@ impl Facts<'_> {
     }
 }
 
-/// A person's claim to an existing account.
+/// A backend user's claim to an existing account.
 pub(crate) struct Claim<'a> {
     source: &'a Source,
     jid: &'a Jid,
@@ -146,7 +148,7 @@ pub(crate) struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    /// A claim by which the backend keeps the account, or takes it over.
+    /// Creates a claim under which the backend keeps or adopts the account.
     pub(crate) fn new(source: &'a Source, jid: &'a Jid, account: &'a Existing, person: &'a Person) -> Self {
         let relation = if account.belongs_to(source) {
             Relation::Holder
@@ -162,7 +164,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Leaves the account with its present backend.
+    /// Converts this into a claim that leaves the account with its current backend.
     pub(crate) fn shared(mut self) -> Self {
         if self.relation == Relation::Takeover {
             self.relation = Relation::Shared;
@@ -172,7 +174,7 @@ impl<'a> Claim<'a> {
 }
 
 impl Sources {
-    /// Decides a claim. It reads the account's role only if the result depends on it.
+    /// Evaluates a claim, querying the account's role only if the result depends on it.
     pub(crate) async fn identify(&self, claim: &Claim<'_>) -> Result<Link, SourceError> {
         let verdict = match self.verdict(claim, true) {
             Err(Refusal::Administrator) => self.verdict(claim, self.is_protected(Some(claim.account)).await?),
@@ -181,7 +183,7 @@ impl Sources {
         Ok(verdict?)
     }
 
-    /// Decides a claim without I/O. Assuming an administrator never accepts more.
+    /// Evaluates a claim without I/O. Setting `is_administrator` is always the conservative choice.
     pub(crate) fn verdict(&self, claim: &Claim<'_>, is_administrator: bool) -> Result<Link, Refusal> {
         let source = claim.source;
         let stored = Remembered::of(&claim.account.link);
@@ -219,8 +221,8 @@ impl Sources {
         decide(&facts, claim.person)
     }
 
-    /// Fails with a [`SourceError::Entry`] unless a person may have the account at `jid`, or a new one there.
-    /// Look-alikes of other accounts are refused later, by the transaction that creates the account.
+    /// Fails with [`SourceError::Entry`] unless the user may use or create the account at `jid`. Lookalikes of other
+    /// accounts are rejected later, by the transaction that creates the account.
     pub(crate) async fn require_identity(
         &self,
         source: &Source,
@@ -251,14 +253,14 @@ impl Sources {
 }
 
 impl Identities {
-    /// The identities of a new account.
+    /// Returns the initial identities for a new account.
     pub(crate) fn of(source: &Source, person: &Person) -> Self {
         let mut identities = Self::default();
         identities.record(source, person, Link::First);
         identities
     }
 
-    /// Stores an accepted identity. That uses up the approval, unless it waits for another name.
+    /// Stores an accepted identity. This consumes any pending approval, unless it was granted for a different name.
     pub(crate) fn record(&mut self, source: &Source, person: &Person, link: Link) {
         let authority = authority(source);
         let awaited = self
@@ -280,7 +282,7 @@ impl Identities {
         };
     }
 
-    /// The identity stored for a backend.
+    /// Returns the identity stored for a backend.
     pub(crate) fn get(&self, source: &Source) -> Option<Identity> {
         let authority = authority(source);
         let id = self.subjects.get(&authority).cloned().map(Identity::Id);
@@ -298,7 +300,7 @@ impl Identities {
     }
 }
 
-/// The namespace of a backend's IDs. OpenID Connect Core §5.7: `sub` is unique only within its issuer.
+/// Returns the namespace for a backend's IDs. `sub` is only unique within its issuer (OpenID Connect Core §5.7).
 fn authority(source: &Source) -> String {
     match source.issuer() {
         Some(issuer) => issuer.id.clone(),
@@ -314,18 +316,19 @@ impl From<Refusal> for SourceError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::OtherId | Refusal::Leaver => Self::Entry(text!(
-                "this name used to belong to someone else: an administrator must delete the old account or, for the \
-                 same person, run `hearth auth-backend relink`"
+                "this name used to belong to someone else; an administrator must delete the old account or, if it \
+                 is the same user, run `hearth auth-backend relink`"
             )),
             Refusal::OtherName => Self::Entry(text!(
-                "an existing account has a different spelling of this name: for the same person, an owner can run \
+                "an existing account spells this name differently; if it is the same user, an owner can run \
                  `hearth auth-backend relink` with --user"
             )),
             Refusal::Administrator => Self::Entry(text!(
                 "this name belongs to an administrator: an owner must link the account with `hearth auth-backend relink`"
             )),
             Refusal::MissingId => Self::Failed(text!(
-                "the source no longer sends user IDs: check its settings and permissions, or run `hearth auth-backend relink`"
+                "the backend no longer sends user IDs; check its settings and permissions, or run `hearth auth-backend \
+                 relink`"
             )),
         }
     }

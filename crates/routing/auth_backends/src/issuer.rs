@@ -1,4 +1,4 @@
-//! An issuer of tokens (JWT, RFC 7519): its description, its keys, and the people in its claims.
+//! JWT issuers (RFC 7519): discovery, key caching, token verification and claim mapping.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,26 +16,26 @@ use crate::{
     kinds::{Network, TEXT},
 };
 
-/// Seconds by which the clocks of the issuer and of this server may differ.
+/// Tolerated clock skew between the issuer and this node.
 const CLOCK_SKEW_SECS: u64 = 5;
-/// Shortest time between two requests for the keys. Anybody can cause one, with a token that names an unknown key.
+/// Minimum interval between key fetches, since any client can trigger one with a token that names an unknown key.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of keys. A token that names none is tried with each.
+/// Maximum number of keys, since a token without a key ID is tried against all of them.
 const KEYS_MAX: usize = 50;
 
-/// Settings that all sources with tokens have.
+/// Settings common to all token-based backends.
 #[derive(Clone, Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 pub(crate) struct ClaimSettings {
-    /// Only people with this claim can log in, for example groups=chat. Empty: everyone the issuer knows.
+    /// Only users with this claim can log in, for example groups=chat. If empty, all of the issuer's users can log in.
     #[property("required_claim", "Required claim", text = CONDITION)]
     required_claim: String,
-    /// For example, groups. Members of a group see each other in their rosters. Empty: groups are not imported.
+    /// For example, groups. Group members appear in each other's rosters. If empty, groups are not imported.
     #[property("groups_claim", "Groups claim", text = TEXT)]
     groups_claim: String,
-    /// Other sources of this host that have the same people under the same names, such as ldap or local. People can
-    /// then log in to those accounts through this issuer.
-    #[property("linked_backends", "Also for the accounts of", list = SHORT)]
+    /// Other backends on this host that have the same users under the same names, such as ldap or local. Users can then
+    /// log in to those accounts through this issuer.
+    #[property("linked_backends", "Linked backends", list = SHORT)]
     pub(crate) accounts_of: Vec<String>,
     #[properties]
     encryption: Encryption,
@@ -47,37 +47,38 @@ const CONDITION: Check = Check {
 };
 
 pub(crate) struct Issuer {
-    /// The claim `iss`.
+    /// The expected `iss` claim.
     pub(crate) id: String,
-    /// The claim `aud` of tokens for chat. Empty: clients cannot log in with tokens.
+    /// The `aud` claim required for XMPP logins. If empty, bearer token login is disabled.
     pub(crate) audience: String,
     pub(crate) settings: ClaimSettings,
     pub(crate) client: JsonClient,
     name_claim: String,
     keys: KeySource,
     published: ArcSwapOption<Published>,
-    /// Start and result of the last request for the keys.
+    /// Start time and result of the latest key fetch.
     last_fetch: tokio::sync::Mutex<Option<(Instant, Fetched)>>,
 }
 
 type Fetched = Result<Arc<Published>, Text>;
 
 pub(crate) enum KeySource {
-    /// The issuer's description has their address (OpenID Connect Discovery §4).
+    /// A JWKS located through the discovery document (OpenID Connect Discovery §4).
     Discovery,
-    /// A key set at this address (RFC 7517 §5).
+    /// A JWKS at a fixed URL (RFC 7517 §5).
     Url(String),
-    /// A secret that both sides have.
+    /// A shared HMAC secret.
     Secret(DecodingKey),
 }
 
+/// An issuer's discovery metadata and verification keys.
 pub(crate) struct Published {
     pub(crate) metadata: Metadata,
-    /// Keys with their ids.
+    /// Verification keys, each with its optional `kid`.
     keys: Vec<(Option<String>, DecodingKey)>,
 }
 
-/// OpenID Connect Discovery §3.
+/// Provider metadata from the discovery document (OpenID Connect Discovery §3).
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Metadata {
@@ -117,26 +118,28 @@ impl Issuer {
         })
     }
 
-    /// Address of its description, if it has one.
+    /// Returns the discovery document URL, if the issuer uses discovery.
     pub(crate) fn discovery_url(&self) -> Option<String> {
         let url = || format!("{}/.well-known/openid-configuration", self.id.trim_end_matches('/'));
         matches!(self.keys, KeySource::Discovery).then(url)
     }
 
-    /// Checks signature, issuer, audience and times of a token. A bad token is a [`SourceError::Entry`].
+    /// Verifies a token's signature, issuer, audience and validity period. An invalid token yields
+    /// [`SourceError::Entry`].
     pub(crate) async fn verify(&self, token: &str, audience: &str) -> Result<Claims, SourceError> {
         let header = jsonwebtoken::decode_header(token)
             .ok()
             .filter(|header| header.crit.is_none());
-        let header = header.ok_or_else(|| SourceError::Entry(text!("the token is not signed in a supported way")))?;
+        let header = header.ok_or_else(|| SourceError::Entry(text!("the token's signature format is not supported")))?;
         let mut rules = Validation::new(header.alg);
         rules.set_issuer(&[&self.id]);
         rules.set_audience(&[audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         (rules.leeway, rules.validate_nbf) = (CLOCK_SKEW_SECS, true);
+
         let mut result = self.published().await?.decode(token, &header, &rules);
         if result.is_none() && !matches!(self.keys, KeySource::Secret(_)) {
-            // The issuer may have a new key.
+            // The issuer may have rotated its keys.
             result = self.fetch().await?.decode(token, &header, &rules);
         }
         result
@@ -144,7 +147,8 @@ impl Issuer {
             .map_err(SourceError::Entry)
     }
 
-    /// The description and the keys, as they were last read. They stay valid while the issuer is away.
+    /// Returns the cached metadata and keys, fetching them on first use. The cache stays valid while the issuer is
+    /// unavailable.
     pub(crate) async fn published(&self) -> Fetched {
         match self.published.load_full() {
             Some(published) => Ok(published),
@@ -152,12 +156,13 @@ impl Issuer {
         }
     }
 
-    /// Reads the description and the keys again. Callers that wait together share one request.
+    /// Refetches the metadata and keys. Concurrent callers share one request.
     pub(crate) async fn fetch(&self) -> Fetched {
         self.shared_fetch(true).await
     }
 
-    /// Without `needs_newest`, the keys from a request that had already begun are enough.
+    /// Coalesces and rate-limits fetches. Unless `needs_newest` is set, a fetch that started before this call is good
+    /// enough.
     async fn shared_fetch(&self, needs_newest: bool) -> Fetched {
         let asked_at = Instant::now();
         let mut last = self.last_fetch.lock().await;
@@ -207,7 +212,7 @@ impl Issuer {
             .filter(|key| key["use"] != "enc")
             .filter_map(|key| {
                 let jwk: Jwk = serde_json::from_value(key).ok()?;
-                // Everybody can read this set, and could sign with a shared secret in it.
+                // The key set is public, so anyone could forge tokens with a symmetric key listed in it.
                 let key = DecodingKey::from_jwk(&jwk)
                     .ok()
                     .filter(|key| key.family() != AlgorithmFamily::Hmac)?;
@@ -216,17 +221,17 @@ impl Issuer {
         let keys: Vec<_> = usable.take(KEYS_MAX).collect();
         if keys.is_empty() {
             return Err(text!(
-                "{url} has no public key for signatures",
+                "no public signing key found at {url}",
                 url = crate::redact_urls(url)
             ));
         }
         Ok(keys)
     }
 
-    /// The name of the account in these claims.
+    /// Extracts the account name from `claims`.
     pub(crate) fn name_in<'a>(&self, claims: &'a Claims) -> Result<&'a str, Text> {
         let claim = &self.name_claim;
-        // At many providers, people can enter any address.
+        // Many providers let users enter an arbitrary email address.
         if claim == "email" && !claims.has("email_verified", "true") {
             return Err(text!("the issuer has not verified the email address"));
         }
@@ -238,17 +243,17 @@ impl Issuer {
     pub(crate) fn require_allowed(&self, claims: &Claims) -> Result<(), Text> {
         match self.settings.required_claim.split_once('=') {
             Some((claim, value)) if !claims.has(claim.trim(), value.trim()) => {
-                Err(text!("your organisation has not allowed you to use this chat"))
+                Err(text!("your organization has not allowed you to use this chat service"))
             }
             _ => Ok(()),
         }
     }
 
-    /// The person in verified claims.
+    /// Builds a user record from verified claims.
     pub(crate) fn person(&self, claims: &Claims) -> Result<Person, Text> {
         self.require_allowed(claims)?;
         let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
-        // COMPAT(Keycloak, 26): it sends the path of a group.
+        // COMPAT(Keycloak, 26): groups are sent as paths with a leading slash.
         let group = |name: String| name.trim_start_matches('/').to_owned();
         Ok(Person {
             name: self.name_in(claims)?.to_owned(),
@@ -266,7 +271,7 @@ impl Issuer {
 }
 
 impl Published {
-    /// `None` if none of the keys has signed the token.
+    /// Decodes and validates a token. Returns `None` if no key matches its signature.
     fn decode(&self, token: &str, header: &Header, rules: &Validation) -> Option<Result<Claims, Text>> {
         // RFC 8725 §3.1: a key works only with algorithms of its own family.
         let mut keys = self.keys.iter().filter(|(id, key)| {
@@ -281,7 +286,7 @@ impl Published {
                 ErrorKind::InvalidAudience => text!("the token is for another audience"),
                 ErrorKind::InvalidIssuer => other_issuer(),
                 ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
-                    text!("the token has no valid claim {claim}")
+                    text!("the token's {claim} claim is missing or invalid")
                 }
                 _ => return None,
             })),
@@ -294,13 +299,13 @@ pub(crate) fn other_issuer() -> Text {
 }
 
 impl Claims {
-    /// Reads the claims of a token without any check. Empty if it is no JWT.
+    /// Decodes a token's claims without verifying them. Returns no claims if the token is not a JWT.
     pub(crate) fn unverified(token: &str) -> Self {
         let payload = data_encoding::BASE64URL_NOPAD.decode(token.split('.').nth(1).unwrap_or_default().as_bytes());
         serde_json::from_slice(&payload.unwrap_or_default()).unwrap_or_default()
     }
 
-    /// A claim by its name, or by a path such as `realm_access.roles`.
+    /// Looks up a claim by name, or by a dotted path such as `realm_access.roles`.
     fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).or_else(|| {
             let mut path = name.split('.');
@@ -309,12 +314,12 @@ impl Claims {
         })
     }
 
-    /// The identity in `sub`. Some applications send their numeric user ID there.
+    /// Returns the identity in `sub`, which some applications send as a number.
     pub(crate) fn identity(&self) -> Identity {
         identity_in(self.get("sub"))
     }
 
-    /// Empty if the claim is missing, or no text.
+    /// Returns a string claim, or an empty string if the claim is missing or has another type.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.get(name).and_then(Value::as_str).unwrap_or_default()
     }
@@ -323,13 +328,13 @@ impl Claims {
         jiff::Timestamp::from_second(self.get(name)?.as_i64()?).ok()
     }
 
-    /// The values of a claim that may have several.
+    /// Returns all values of a possibly multi-valued claim.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         match self.get(name) {
             None | Some(Value::Null) => Vec::new(),
             Some(Value::Array(values)) => values.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             Some(Value::Object(values)) => values.keys().cloned().collect(),
-            // RFC 8693 §4.2.
+            // RFC 8693 §4.2: `scope` is a space-separated list.
             Some(Value::String(words)) if name == "scope" => words.split(' ').map(str::to_owned).collect(),
             Some(Value::String(value)) => vec![value.clone()],
             Some(other) => vec![other.to_string()],

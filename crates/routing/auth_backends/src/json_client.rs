@@ -1,4 +1,4 @@
-//! Requests to web services that answer in JSON.
+//! An HTTP client for JSON APIs.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::{
     kinds::{Network, is_this_machine},
 };
 
-/// Maximum size of an answer.
+/// Maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 
 pub(crate) const URL: Check = Check {
-    allowed: StaticText("addresses that begin with https:// or http://, without a password"),
+    allowed: StaticText("https:// or http:// URLs without a password"),
     is_allowed: |text| {
         let is_plain =
             |url: Url| url.scheme().starts_with("http") && url.username().is_empty() && url.password().is_none();
@@ -26,12 +26,12 @@ pub(crate) const URL: Check = Check {
     },
 };
 
-/// Settings of every connection that can be without TLS.
+/// Settings for backends that can connect without TLS.
 #[derive(Clone, Copy, base::settings::Properties)]
 pub(crate) struct Encryption {
-    /// Without encryption, anyone on the network path can read passwords and forge responses. Connections within this
-    /// machine are always allowed.
-    #[property("allow_unencrypted", "Allow connections without encryption")]
+    /// Without encryption, anyone on the network path can read passwords and forge responses. Unencrypted connections
+    /// to localhost are always allowed.
+    #[property("allow_unencrypted", "Allow unencrypted connections")]
     #[effects(LastingAccess, FullControl, Outbound)]
     pub(crate) is_optional: bool,
 }
@@ -42,10 +42,10 @@ pub(crate) struct JsonClient {
     encryption: Encryption,
 }
 
-/// The answer of a service.
+/// A buffered HTTP response.
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
-    /// The address without its query, for errors.
+    /// The request URL without its query string, for error messages.
     url: String,
     body: hyper::body::Bytes,
 }
@@ -59,7 +59,7 @@ impl JsonClient {
         }
     }
 
-    /// Parses an address that may get secrets.
+    /// Parses a URL and checks that it is safe to send secrets to.
     pub(crate) fn checked(&self, url: &str) -> Result<Url, Text> {
         let is_private = |url: &Url| match url.scheme() {
             "http" => self.encryption.is_optional || is_this_machine(url),
@@ -74,7 +74,7 @@ impl JsonClient {
         })
     }
 
-    /// Sends a GET request; or a POST request, if there is a body with its media type.
+    /// Sends a GET request, or a POST request if `body` (media type and content) is given.
     pub(crate) async fn send(
         &self,
         url: &str,
@@ -107,7 +107,7 @@ impl JsonClient {
     }
 }
 
-/// The identity in a JSON field. `7` and `"7"` are the same ID.
+/// Converts a JSON field to an identity. `7` and `"7"` are the same ID.
 pub(crate) fn identity_in(field: Option<&Value>) -> Identity {
     match field {
         None | Some(Value::Null) => Identity::Name,
@@ -117,7 +117,7 @@ pub(crate) fn identity_in(field: Option<&Value>) -> Identity {
 }
 
 impl Reply {
-    /// The body of a successful answer.
+    /// Deserializes the body, failing unless the status is 200.
     pub(crate) fn success<T: DeserializeOwned>(&self) -> Result<T, Text> {
         if self.status != StatusCode::OK {
             return Err(text!(
@@ -129,7 +129,7 @@ impl Reply {
         self.json()
     }
 
-    /// The body, which must be an object. The error does not repeat it, because it may have secrets.
+    /// Deserializes the body, which must be a JSON object. Errors never quote the body, since it may contain secrets.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Text> {
         let url = &self.url;
         let Ok(object @ Value::Object(_)) = serde_json::from_slice(&self.body) else {

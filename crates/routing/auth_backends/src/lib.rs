@@ -1,22 +1,21 @@
-//! Sources of accounts: the places where an organisation has its people. The source is the truth: whoever it knows has
-//! an account here, with its profile and groups. Hearth never writes to a source.
+//! Authentication backends, which connect Hearth to an organization's external user stores.
 //!
-//! Each host has an ordered list of sources. Hearth's own accounts are one of them. An account belongs to one source,
-//! and a source can take a name only from those after it.
+//! A backend is the source of truth for its users: each one gets an account, along with their profile and groups.
+//! Hearth never writes to a backend.
 //!
-//! | topic | module |
-//! |---|---|
-//! | the trait [`AccountSource`], and its answers | `account_source` |
-//! | LDAP, SQL, HTTP, tokens, OpenID Connect | `kinds/` |
-//! | parts that kinds share: hashes of passwords, JSON over HTTP, issuers of tokens | `password_hash`, `json_client`, `issuer` |
-//! | the stored lists | `settings` |
-//! | one source in use: names, limits, outages | `source` |
-//! | the sources of all hosts, and who has a name | `registry` |
-//! | which identity owns an account, and how an owner changes that | `identity`, `relink` |
-//! | logins, and stanzas for people without an account | `logins` |
-//! | single sign-on, the later questions to the provider, and roles | `sign_on`, `confirmation`, `roles` |
-//! | the regular comparison, its schedule, and its result | `comparison`, `schedule`, `report` |
-//! | writing accounts, vCards and groups | `accounts`, `vcard`, `groups` |
+//! Each host has an ordered chain of backends, one of which represents local accounts. An account belongs to one
+//! backend, and a backend can only adopt accounts from backends later in the chain.
+//!
+//! - `interface` defines the [`AccountSource`] trait.
+//! - `kinds` implements it for LDAP, SQL, HTTP, JWT and OpenID Connect, using `password_hash`, `json_client` and
+//!   `issuer`.
+//! - `backend` adds name mapping, concurrency limits and outage tracking to an implementation.
+//! - `settings` stores the configuration, and `registry` holds each host's chain.
+//! - `identity` decides which backend identity owns an account, and `relink` lets an owner change that.
+//! - `logins` handles logins, and provisions recipients that have no account yet.
+//! - `sso`, `confirmation` and `roles` handle single sign-on, periodic revalidation and role mapping.
+//! - `sync`, `schedule` and `report` implement the periodic sync.
+//! - `accounts`, `vcard` and `groups` write the results to the database.
 
 mod account_source;
 mod accounts;
@@ -40,7 +39,7 @@ mod sign_on;
 mod source;
 mod vcard;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use account_source::{AccountSource, Answer, Identity, Listing, Person, Profile, SourceError};

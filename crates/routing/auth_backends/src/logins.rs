@@ -1,4 +1,4 @@
-//! Logins, and stanzas for people who have no account yet.
+//! Backend authentication, and on-demand provisioning of stanza recipients that have no account yet.
 
 use std::{
     net::IpAddr,
@@ -26,20 +26,20 @@ use crate::{
 };
 
 const LOOKUP_RATE: Rate = Rate::per_second(1, 50);
-/// Questions about recipients at the same time. Logins have the other requests to a source.
+/// Maximum concurrent recipient lookups. The remaining backend request slots are left for logins.
 pub(crate) const LOOKUPS_AT_ONCE: usize = 4;
-/// The sender's next stanzas wait for such a question.
+/// Kept short because a recipient lookup blocks the sender's subsequent stanzas.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const LOOKUPS: Limit = Limit {
     name: "source_lookups",
-    subject: "Questions to sources of accounts about recipients who have no account",
+    subject: "Authentication backend lookups for recipients without an account",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(LOOKUP_RATE))],
-    excess: "A local sender gets a temporary error. For others, the recipient does not exist.",
+    excess: "Local senders get a temporary error. For remote senders, the recipient is treated as nonexistent.",
 };
 
-/// XEP-0493 §3.
+/// The OAuth scope that grants normal client access (XEP-0493 §3).
 const CHAT_SCOPE: &str = "xmpp:client:normal";
 
 #[async_trait]
@@ -88,11 +88,11 @@ impl auth::Sources for Sources {
         decision.unwrap_or_else(|error| {
             match error {
                 SourceError::Entry(_) => {
-                    tracing::info!(target: "sources", account = %jid, %error, "a source cannot check a login");
+                    tracing::info!(target: "sources", account = %jid, %error, "backend failed to verify a login");
                 }
-                // The outage of a source is logged for all logins together.
+                // Outages are logged per backend, so individual logins only need debug level.
                 SourceError::Failed(_) => {
-                    tracing::debug!(target: "sources", account = %jid, %error, "a login got no answer");
+                    tracing::debug!(target: "sources", account = %jid, %error, "login failed because the backend is unavailable");
                 }
             }
             Decision::NoAnswer
@@ -130,7 +130,7 @@ impl router::NewRecipients for Sources {
 }
 
 impl Sources {
-    /// Asks the source that decides about an address. Only that one gets the password.
+    /// Authenticates against the backend that is authoritative for `jid`. No other backend receives the password.
     async fn log_in(
         &self,
         order: &Order,
@@ -153,6 +153,7 @@ impl Sources {
                 (None, None) => Decision::Accepted(AccountChange::SameCredentials),
             });
         }
+
         let answer = match password {
             Some((password, from)) => source.check_password(jid, &known_name(own), password, from).await?,
             None => source.find(jid, &known_name(own), None).await?,
@@ -160,7 +161,7 @@ impl Sources {
         Ok(match answer {
             Answer::Accepted(person) => match self.admit(source, jid, account.cloned(), &person).await {
                 Err(SourceError::Entry(why)) => {
-                    tracing::info!(target: "sources", account = %jid, source = source.name(), %why, "refused a backend identity");
+                    tracing::info!(target: "sources", account = %jid, source = source.name(), %why, "rejected a backend identity");
                     Decision::Refused(LoginFailure::NotInSource)
                 }
                 change => Decision::Accepted(change?),
@@ -171,7 +172,7 @@ impl Sources {
         })
     }
 
-    /// The source that has an address, or is about to take it.
+    /// Returns the backend that manages `jid` or is about to adopt it.
     async fn decider<'a>(
         &self,
         order: &'a Order,
@@ -201,8 +202,8 @@ impl Sources {
         Ok(Some(holder))
     }
 
-    /// Whether a backend's user may have this account, which has no role. A twin must neither block the real user's
-    /// login nor cause their password to be sent to that backend.
+    /// Returns whether a backend user may adopt an account that has no role. A different user whose name maps to the
+    /// same JID must neither block the real user's login nor cause their password to be sent to that backend.
     fn may_take_over(&self, source: &Source, jid: &Jid, account: Option<&Existing>, person: &Person) -> bool {
         account.is_none_or(|account| self.verdict(&Claim::new(source, jid, account, person), false).is_ok())
     }
@@ -229,7 +230,7 @@ impl Sources {
         self.admit_by_issuer(order, source, jid, account, &person).await
     }
 
-    /// Gives an account to somebody for whom an issuer has vouched. A refusal is a [`SourceError::Entry`].
+    /// Creates or links the account for a user authenticated by an issuer. A rejection yields [`SourceError::Entry`].
     pub(crate) async fn admit_by_issuer(
         &self,
         order: &Order,
@@ -247,7 +248,7 @@ impl Sources {
             self.require_claim(order, source, jid, account.as_ref()).await?;
             return self.admit(source, jid, account, person).await;
         }
-        // The account stays with its source, which must agree.
+        // The account stays with its current backend, which must also accept the user.
         let (change, current) = match self.log_in(order, jid, account.as_ref(), None).await? {
             Decision::Local => (AccountChange::SameCredentials, account),
             Decision::Accepted(change) => (change, None),
@@ -260,7 +261,7 @@ impl Sources {
     }
 }
 
-/// Checks a token with which a client wants to log in.
+/// Verifies a bearer token for an XMPP login, and returns its claims and user.
 pub(crate) async fn person_in_token(
     source: &Source,
     issuer: &Issuer,
@@ -271,7 +272,8 @@ pub(crate) async fn person_in_token(
         source.note(Some(error));
     }
     let claims = verified?;
-    // XEP-0493 §3.1: the other scopes of XMPP do not allow chat. A token with `events` reports a logout (RFC 8417).
+    // XEP-0493 §3.1: other `xmpp:` scopes do not allow chat. A token with an `events` claim is a logout notification
+    // (RFC 8417).
     let is_limited =
         claims.list("scope").iter().any(|scope| scope.starts_with("xmpp:")) && !claims.has("scope", CHAT_SCOPE);
     if is_limited || claims.0.contains_key("events") {
@@ -281,7 +283,7 @@ pub(crate) async fn person_in_token(
     Ok((claims, person))
 }
 
-/// The source that has to check a token with these claims.
+/// Selects the backend that should verify a token, matching on issuer and preferring a matching audience.
 fn issuer_of<'a>(order: &'a Order, claims: &Claims) -> Result<(&'a Source, &'a Issuer), Text> {
     let issuers = order
         .0
@@ -294,7 +296,7 @@ fn issuer_of<'a>(order: &'a Order, claims: &Claims) -> Result<(&'a Source, &'a I
 }
 
 fn no_active_account() -> Text {
-    text!("your organisation has no active account with this name")
+    text!("your organization has no active account with this name")
 }
 
 fn bad_token(why: &Text) -> Failure {

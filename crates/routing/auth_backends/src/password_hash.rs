@@ -1,4 +1,4 @@
-//! Passwords as other programs store them.
+//! Verifies passwords against hashes stored by other applications.
 
 use std::sync::Arc;
 
@@ -14,21 +14,21 @@ use tokio::sync::Semaphore;
 use crate::SourceError;
 
 pub(crate) const TYPE: Check = Check {
-    allowed: StaticText("the words auto, plain, md5, sha1, sha256, sha512, nt and bcrypt"),
+    allowed: StaticText("the values auto, plain, md5, sha1, sha256, sha512, nt and bcrypt"),
     is_allowed: |name| ["auto", "bcrypt"].contains(&name) || digest(name, "").is_some(),
 };
 
-// A hash says how much work it takes. These limits keep one check within some seconds.
+// Stored hashes specify their own cost. These limits keep a single check within a few seconds.
 const BCRYPT_COST_MAX: u32 = 15;
 const ROUNDS_MAX: u32 = 5_000_000;
 const ARGON2_KIB_MAX: u64 = 256 * 1024;
 const ARGON2_PASSES_MAX: u64 = 16;
-/// The work of SHA-crypt grows with the square of the password's length.
+/// SHA-crypt's cost is quadratic in the password length.
 const SHA_CRYPT_BYTES_MAX: usize = 256;
-/// A shorter result of PBKDF2 could be guessed.
+/// Minimum PBKDF2 output length. A shorter key could be matched by guessing.
 const KEY_BYTES_MIN: usize = 16;
 
-/// Checks the passwords of one source, on half of the processors at most.
+/// Verifies passwords for one backend, using at most half of the CPUs.
 pub(crate) struct PasswordChecker {
     types: Arc<[String]>,
     processors: Arc<Semaphore>,
@@ -43,7 +43,7 @@ impl PasswordChecker {
         }
     }
 
-    /// Whether a stored password may have one of the types. It is not checked in full, which would take long.
+    /// Returns whether `stored` looks like one of the configured hash types, without the cost of verifying it.
     pub(crate) fn is_plausible(&self, stored: &str) -> bool {
         match self.types.last().map(|last| (last, digest(last, ""))) {
             _ if names_its_method(stored) => true,
@@ -52,7 +52,7 @@ impl PasswordChecker {
         }
     }
 
-    /// Compares a password with the stored one.
+    /// Verifies `password` against `stored` on a blocking thread.
     pub(crate) async fn is_correct(&self, password: &str, stored: &str) -> Result<bool, SourceError> {
         let (types, password, stored) = (Arc::clone(&self.types), password.to_owned(), stored.to_owned());
         let permit = Arc::clone(&self.processors).acquire_owned().await;
@@ -70,21 +70,22 @@ impl PasswordChecker {
 
 pub(crate) fn unknown_form() -> i18n::Text {
     text!(
-        "the stored password has an unknown format or is too expensive to verify: check that it is in the first \
+        "the stored password has an unknown format or is too expensive to verify; check that it is in the first \
          column and that password_type is correct"
     )
 }
 
-/// A text that changes with a stored password. It has only 16 bits, so that it does not help to guess the password.
+/// Returns a fingerprint for detecting password changes, truncated to 16 bits so that it does not help crack the
+/// password.
 pub(crate) fn version(stored: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(stored)[..2])
 }
 
-/// `None` if the stored password cannot be used.
+/// Returns whether `password` matches, or `None` if the stored hash is unusable.
 fn verify(types: &[String], password: &str, stored: &str) -> Option<bool> {
     let (last, earlier) = types.split_last()?;
     let is_plain = last == "plain" && earlier.is_empty();
-    // Unix and Django mark accounts without a password in this way.
+    // Unix and Django use these markers for accounts without a password.
     if ["", "*", "!"].contains(&stored) || (!is_plain && stored.starts_with('!')) {
         return Some(false);
     }
@@ -93,7 +94,8 @@ fn verify(types: &[String], password: &str, stored: &str) -> Option<bool> {
         .try_fold(password.to_owned(), |text, name| digest(name, &text))?;
     match digest(last, &input) {
         None => verify_hash(&input, stored.trim_end()),
-        // The table is moving to a better method. Such a hash must not count as a plain password.
+        // The table is being migrated to a stronger algorithm. Such a hash must never be accepted as a plaintext
+        // password.
         Some(_) if names_its_method(stored) => verify_hash(password, stored.trim_end()),
         Some(plain) if is_plain => Some(is_equal(&plain, stored)),
         Some(hex) => Some(is_equal(&hex, &stored.trim_end().to_lowercase())),
@@ -104,7 +106,7 @@ fn is_equal(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
-/// One of Openfire's digests, in hexadecimal. `None` for other types.
+/// Computes one of Openfire's digest types as hex. Returns `None` for any other type.
 fn digest(name: &str, text: &str) -> Option<String> {
     Some(match name {
         "plain" => text.to_owned(),
@@ -138,7 +140,7 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
         ["", "2a" | "2b" | "2y", cost, _] if cost.parse::<u32>().ok()? <= BCRYPT_COST_MAX => {
             bcrypt::verify(password, stored).ok()
         }
-        // Django puts its own name for the method in front.
+        // Django prepends its own algorithm name.
         [
             django @ ("" | "argon2"),
             "argon2id" | "argon2i" | "argon2d",
@@ -167,7 +169,7 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
             };
             (rounds <= ROUNDS_MAX).then(is_correct)
         }
-        // The PHC format, and Passlib.
+        // PHC string format, and Passlib.
         ["", method, costs, salt, key] => {
             let rounds = costs.split(',').next()?.trim_start_matches("i=");
             verify_pbkdf2(method, rounds, &base64(salt)?, bytes, &base64(key)?)
@@ -208,11 +210,11 @@ mod tests {
         )
     }
 
-    /// The hashes were made by libxcrypt, Passlib, argon2-cffi, Werkzeug and Python's hashlib.
+    /// The hashes were generated by libxcrypt, Passlib, argon2-cffi, Werkzeug and Python's hashlib.
     #[test]
     fn hashes_of_other_programs_accept_their_password_only() {
         for line in include_str!("../tests/hashes.txt").lines() {
-            let (types, stored) = line.split_once(' ').expect("two words");
+            let (types, stored) = line.split_once(' ').expect("each line has a type and a hash");
             assert_eq!(verify(types, "grüne Wiese", stored), Some(true), "{line}");
             for wrong in ["grüne wiese", "grüne Wiese ", stored] {
                 assert_eq!(verify(types, wrong, stored), Some(false), "{line}");

@@ -2,7 +2,7 @@
 
 use storage::Audit;
 
-/// Masks the password of every URL in a text, and the query of every HTTP URL. The text may be JSON.
+/// Redacts the password in every URL and the query string in every HTTP URL within `text`, which may be JSON.
 #[must_use]
 pub fn redact_urls(text: &str) -> String {
     let is_delimiter = |character: char| character.is_whitespace() || character == '"';

@@ -1,4 +1,4 @@
-//! The sources of all hosts, and the rule for who has a name.
+//! The backend chain for each host, and the precedence rules that decide which backend owns a name.
 
 use std::{
     collections::BTreeMap,
@@ -21,31 +21,31 @@ use crate::{
     source::{CommonSettings, Source},
 };
 
-/// The sources of accounts of all hosts.
+/// The authentication backends configured for all hosts.
 pub struct Sources {
     pub(crate) storage: Storage,
     pub(crate) sealing: Sealing,
     pub(crate) tls: TlsSource,
-    /// Name of this server, for the audit log.
+    /// This node's name, for the audit log.
     pub(crate) node: String,
     pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<Order>>>,
     /// The rules for reserved and look-alike names.
     pub(crate) name_rules: ArcSwap<auth::Settings>,
-    /// Questions about recipients without an account.
+    /// Rate limit on lookups for recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
     pub(crate) lookups: Semaphore,
-    /// It is shared from the use of a refresh token until the next one is stored. A comparison that is cancelled in
-    /// between would lose the person, because a provider accepts each token only once.
+    /// Read-locked from redeeming a refresh token until its replacement is stored. Refresh tokens are single-use, so
+    /// canceling a sync in between would log the user out.
     pub(crate) refreshes: RwLock<()>,
     router: OnceLock<Weak<Router>>,
     sqlite_files: ArcSwap<Vec<PathBuf>>,
 }
 
-/// The sources of one host, in their order.
+/// A host's backends, in order of precedence.
 #[derive(Default)]
 pub(crate) struct Order(pub(crate) Vec<Arc<Source>>);
 
-/// An account, as far as sources care.
+/// The parts of an existing account that are relevant to backends.
 #[derive(Clone)]
 pub(crate) struct Existing {
     pub(crate) id: AccountId,
@@ -54,7 +54,8 @@ pub(crate) struct Existing {
 }
 
 impl Sources {
-    /// No sources yet. `tls` has the authorities that may certify their servers. `node` is the name of this server.
+    /// Creates an empty registry. `tls` supplies the CAs trusted for backend connections, and `node` is this node's
+    /// name.
     #[must_use]
     pub fn new(storage: Storage, sealing: Sealing, tls: TlsSource, node: String) -> Arc<Self> {
         Arc::new(Self {
@@ -72,13 +73,13 @@ impl Sources {
         })
     }
 
-    /// Lets changes reach the sessions of this router, and answers its questions about recipients.
+    /// Attaches the router, so that account changes reach its sessions and it can look up unknown recipients.
     pub fn connect(self: &Arc<Self>, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
         router.accounts().use_sources(Arc::<Self>::clone(self));
     }
 
-    /// Uses these sources from now on. Those that have not changed keep their connections and keys.
+    /// Applies a new configuration. Unchanged backends keep their connections and cached keys.
     pub fn configure(&self, settings: &Settings) {
         let hosts = settings.by_host().into_iter();
         let hosts = hosts.map(|(host, configs)| (host, Arc::new(self.order_of(&configs))));
@@ -90,7 +91,7 @@ impl Sources {
         self.name_rules.store(Arc::new(settings));
     }
 
-    /// Uses these sources and no others, before the own accounts of this host. It is for tests.
+    /// Replaces the configuration with the given backends, followed by the host's local accounts. Intended for tests.
     pub fn configure_with(&self, host: &str, sources: Vec<(&str, Box<dyn AccountSource>)>) {
         let local = SourceConfig::local(host);
         let named = sources.into_iter().map(|(name, source)| {
@@ -104,25 +105,25 @@ impl Sources {
         self.hosts.store(Arc::new([(host.to_owned(), Arc::new(order))].into()));
     }
 
-    /// Checks the settings of a source, without connecting to it.
+    /// Validates a backend's settings without connecting to it.
     ///
     /// # Errors
-    /// For the first setting that is wrong or missing.
+    /// Describes the first invalid or missing setting.
     pub fn check(&self, config: &SourceConfig) -> Result<(), Text> {
         Source::open(config, &self.tls).map(drop)
     }
 
-    /// Sets the SQLite files that a source may be pointed at. By default there are none.
+    /// Sets the allowlist of SQLite files that backends may open, which is empty by default.
     pub fn allow_sqlite_files(&self, files: &[PathBuf]) {
         let files = files.iter().filter_map(|file| path::absolute(file).ok());
         self.sqlite_files.store(Arc::new(files.collect()));
     }
 
-    /// Like [`Self::check`], for a change to `before`. A source may keep the SQLite file that it already has, because
-    /// 0.1.0 needed no allowlist.
+    /// Like [`Self::check`], but for a change to an existing backend. The backend may keep its current SQLite file,
+    /// because 0.1.0 had no allowlist.
     ///
     /// # Errors
-    /// If a setting is wrong or missing, or names a new SQLite file that is not allowed.
+    /// Fails if a setting is invalid or missing, or names a new SQLite file that is not allowlisted.
     pub fn check_change(&self, before: &SourceConfig, after: &SourceConfig) -> Result<(), Text> {
         self.check(after)?;
         if before.settings.get("url") == after.settings.get("url") {
@@ -142,19 +143,19 @@ impl Sources {
         Ok(())
     }
 
-    /// The reason why a source does not answer this server now.
+    /// Returns the latest error if the backend is currently unavailable from this node.
     #[must_use]
     pub fn outage(&self, host: &str, name: &str) -> Option<Text> {
         self.order(host).named(name)?.outage()
     }
 
-    /// Whether a host has a source that can be asked about names.
+    /// Returns whether `host` has a backend that supports lookups by name.
     #[must_use]
     pub fn can_look_up(&self, host: &str) -> bool {
         !self.order(host).with_passwords().is_empty()
     }
 
-    /// Whether a source of a host that checks passwords does not answer this server now.
+    /// Returns whether any of the host's password backends is currently unavailable from this node.
     #[must_use]
     pub fn has_outage(&self, host: &str) -> bool {
         self.order(host)
@@ -163,6 +164,7 @@ impl Sources {
             .any(|source| source.outage().is_some())
     }
 
+    /// Builds a chain from `configs`, reusing open backends whose configuration is unchanged.
     pub(crate) fn order_of(&self, configs: &[SourceConfig]) -> Order {
         let open = |config: &SourceConfig| {
             let known = self
@@ -182,7 +184,7 @@ impl Sources {
         self.hosts.load().get(host).cloned().unwrap_or_default()
     }
 
-    /// All sources but Hearth's own accounts, each with those of its host.
+    /// Returns every non-local backend, paired with its host's chain.
     pub(crate) fn all(&self) -> Vec<(Arc<Order>, Arc<Source>)> {
         let hosts = self.hosts.load();
         let all = hosts
@@ -191,7 +193,7 @@ impl Sources {
         all.filter(|(_, source)| !source.config.is_local()).collect()
     }
 
-    /// `None` in a process without a running server.
+    /// Returns the router, or `None` if this process is not running a server.
     pub(crate) fn router(&self) -> Option<Arc<Router>> {
         self.router.get()?.upgrade()
     }
@@ -210,7 +212,7 @@ impl Sources {
             .await?)
     }
 
-    /// Fails with a [`SourceError::Entry`] if an earlier source has this address.
+    /// Fails with [`SourceError::Entry`] if a backend earlier in the chain owns `jid`.
     pub(crate) async fn require_claim(
         &self,
         order: &Order,
@@ -220,7 +222,7 @@ impl Sources {
     ) -> Result<(), SourceError> {
         let taken = |other: &Source| {
             SourceError::Entry(text!(
-                "the name belongs to the source {source}, which comes first",
+                "the name belongs to the backend {source}, which takes precedence",
                 source = other.name()
             ))
         };
@@ -235,7 +237,7 @@ impl Sources {
             let answer = earlier.knows(jid).await;
             if answer.map_err(|_| {
                 text!(
-                    "new people must wait until the source {source} answers",
+                    "new users cannot be added until the backend {source} responds",
                     source = earlier.name()
                 )
             })? {
@@ -245,8 +247,10 @@ impl Sources {
         Ok(())
     }
 
-    /// Whether no source can take an account. Somebody could otherwise get a role by choosing its name in a shop's sign-up
-    /// form. And an administrator must be able to repair a source that is away.
+    /// Returns whether an account has an administrator role, which protects it from adoption by a backend.
+    ///
+    /// Otherwise an attacker could gain the role by registering the same name in, say, a web shop's sign-up form.
+    /// Administrators must also be able to log in to repair an unavailable backend.
     pub(crate) async fn is_protected(&self, account: Option<&Existing>) -> Result<bool, SourceError> {
         let Some(account) = account else {
             return Ok(false);
@@ -260,14 +264,18 @@ impl Order {
         self.0.iter().find(|source| source.name() == name).map(Arc::as_ref)
     }
 
-    /// The source that has an account. An account with neither a source nor a password is free for all of them.
+    /// Returns the backend that manages an account. Any backend may claim an account that has neither a backend nor a
+    /// password.
     pub(crate) fn holder(&self, account: Option<&Existing>) -> Option<&Source> {
         let account = account?;
         let linked = account.link.source.as_deref().and_then(|name| self.named(name));
-        linked.or_else(|| self.named(SourceConfig::LOCAL).filter(|_| account.has_keys))
+        if linked.is_none() && account.has_keys {
+        return self.named(SourceConfig::LOCAL);
+        }
+        linked
     }
 
-    /// Whether an issuer may log in to the accounts of this account's backend (`linked_backends`).
+    /// Returns whether an issuer may authenticate accounts from this account's backend (`linked_backends`).
     pub(crate) fn is_shared_with(&self, source: &Source, account: &Existing) -> bool {
         let both = source.issuer().zip(self.holder(Some(account)));
         both.is_some_and(|(issuer, holder)| issuer.settings.accounts_of.contains(&holder.config.name))
@@ -278,7 +286,7 @@ impl Order {
         self.0[..position.unwrap_or_default()].iter()
     }
 
-    /// The sources that know people by name.
+    /// Returns the backends that look up users by name and verify passwords.
     pub(crate) fn with_passwords(&self) -> Vec<&Source> {
         self.0
             .iter()

@@ -1,4 +1,4 @@
-//! An owner's explicit decision to link accounts to new backend identities.
+//! Lets an owner explicitly link accounts to new backend identities.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const APPROVAL_LIFETIME: Duration = storage::days(7);
 const PAGE_SIZE: u32 = 500;
 
 impl Sources {
-    /// Links an account, with its data and role, to the user who has its name in the backend `source`.
+    /// Links an account, including its data and role, to the user with the same name in the given backend.
     ///
-    /// `name` is that user's exact name, if it is spelled differently. A backend with lookups is linked immediately,
-    /// and an issuer at the user's next login within 7 days.
+    /// `name` is that user's exact name, if it is spelled differently. Backends that support lookups are linked
+    /// immediately, and issuers at the user's next login within 7 days.
     ///
     /// # Errors
-    /// If the backend, the account or the user does not exist, or an earlier backend has the account.
+    /// Fails if the backend, account or user does not exist, or an earlier backend manages the account.
     #[crate::boxed]
     pub async fn relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<(), SourceError> {
         for _ in 0..ATTEMPTS {
@@ -43,10 +43,10 @@ impl Sources {
         if let Some(name) = name
             && source.address_of(name)? != *jid
         {
-            return Err(text!("the name {name} does not map to the address {jid}").into());
+            return Err(text!("the name {name} does not map to the JID {jid}").into());
         }
         let account = self.account(jid).await?.map(Existing::from);
-        let account = account.ok_or_else(|| text!("there is no account {account}", account = jid.to_string()))?;
+        let account = account.ok_or_else(|| text!("account {account} not found", account = jid.to_string()))?;
         if !order.is_shared_with(source, &account) {
             self.require_claim(&order, source, jid, Some(&account)).await?;
         }
@@ -61,7 +61,7 @@ impl Sources {
             None => known_name(account.belongs_to(source).then_some(&account)),
         };
         let Answer::Accepted(person) = source.find(jid, &wanted, None).await? else {
-            return Err(text!("this name was not found in the source").into());
+            return Err(text!("user not found in the backend").into());
         };
         self.require_identity(source, jid, Some(&approved), &person).await?;
         if !self.try_store(&account, &approved).await? {
@@ -71,12 +71,12 @@ impl Sources {
         Ok(true)
     }
 
-    /// Lets each account that is linked to a rebuilt backend accept one new ID under its present name, within 7 days.
+    /// Allows each account linked to a rebuilt backend to accept one new ID under its current name within 7 days.
     ///
-    /// Returns the number of accounts. Those whose users have left are skipped, unless `includes_leavers` is set.
+    /// Returns the number of affected accounts. Departed users are skipped unless `includes_leavers` is set.
     ///
     /// # Errors
-    /// If the backend does not exist, or the database fails. Repeating the call is safe.
+    /// Fails if the backend does not exist, or on a database error. The call is safe to retry.
     #[crate::boxed]
     pub async fn relink_all(&self, host: &str, source: &str, includes_leavers: bool) -> Result<u64, SourceError> {
         let order = self.order(host);
@@ -115,6 +115,6 @@ impl Sources {
 }
 
 fn backend<'a>(order: &'a Order, name: &str) -> Result<&'a Source, SourceError> {
-    let source = order.named(name).filter(|source| !source.config.is_local());
-    source.ok_or_else(|| text!("this host has no source of accounts with the name {name}").into())
+    let source = order.named(name).filter(|found| !found.config.is_local());
+    source.ok_or_else(|| text!("this host has no authentication backend named {name}").into())
 }

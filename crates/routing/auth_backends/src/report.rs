@@ -1,4 +1,4 @@
-//! The result of a comparison, or of a test.
+//! The report produced by a backend sync or test.
 
 use i18n::Text;
 use jiff::Timestamp;
@@ -7,38 +7,38 @@ use utoipa::ToSchema;
 
 use crate::{Person, vcard::clean};
 
-/// People and groups that a report names.
+/// Maximum number of sample users, and of sample groups, in a report.
 pub(crate) const EXAMPLES_MAX: usize = 20;
-/// Entries that a report names as left out.
+/// Maximum number of skipped entries listed in a report.
 const LEFT_OUT_MAX: usize = 100;
 
-/// The people and groups that a source has.
+/// A summary of the users and groups found in an authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SourceReport {
-    /// Time at which it was made.
+    /// When the report was created.
     pub at: Timestamp,
-    /// Whether the source has listed everybody. Otherwise only people with an account are counted.
+    /// Whether the backend listed all its users. If not, only users with an existing account are counted.
     pub is_complete: bool,
-    /// Whether a test has run out of time, and has read only a part of the source. A comparison has more time.
+    /// Whether a test timed out after reading only part of the backend. A sync has a longer timeout.
     pub is_sample: bool,
-    /// The result of a test for one person, if it is good.
+    /// The result of a single-user test, if it succeeded.
     #[schema(value_type = Option<String>)]
     pub verdict: Option<Text>,
-    /// Number of people who may log in.
+    /// Number of users who may log in.
     pub people_count: u64,
-    /// Some of them, with their profiles.
+    /// A sample of the users, with their profiles.
     pub people: Vec<String>,
-    /// Number of existing accounts that the source takes over. Their passwords stop working.
+    /// Number of existing accounts that the backend adopts. Their previous passwords stop working.
     pub taken_over_count: u64,
     /// Number of groups.
     pub group_count: u64,
-    /// Some of them, with the numbers of their members.
+    /// A sample of the groups, with their member counts.
     pub groups: Vec<String>,
-    /// Number of people and groups that were left out.
+    /// Number of users and groups that were skipped.
     pub left_out_count: u64,
-    /// The first 100 of them.
+    /// The first 100 skipped entries.
     pub left_out: Vec<LeftOut>,
-    /// Reasons why the source is not, or not fully, taken over.
+    /// Errors that prevented a complete sync.
     #[schema(value_type = Vec<String>)]
     pub problems: Vec<Text>,
     /// Number of users whose access through this backend the sync revoked.
@@ -49,18 +49,18 @@ pub struct SourceReport {
     pub revoked: Vec<String>,
 }
 
-/// A person or a group that was left out.
+/// A user or group that was skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeftOut {
-    /// The name in the source.
+    /// The entry's name in the backend.
     pub name: String,
-    /// The reason.
+    /// The reason the entry was skipped.
     #[schema(value_type = String)]
     pub why: Text,
 }
 
 impl LeftOut {
-    /// An entry with this name, which may be any text.
+    /// Creates an entry, sanitizing `name`, which may be arbitrary text.
     #[must_use]
     pub fn new(name: &str, why: Text) -> Self {
         Self { name: clean(name), why }

@@ -1,4 +1,4 @@
-//! Roles at the console that come from the claims of a provider. A role that an administrator has granted is left alone.
+//! Admin console roles derived from SSO claims. Roles granted manually by an administrator are never changed.
 
 use protocol::Jid;
 use storage::{AccountId, Administrators, NewAuditEntry, Role, RoleChange};
@@ -6,7 +6,7 @@ use storage::{AccountId, Administrators, NewAuditEntry, Role, RoleChange};
 use crate::{SourceConfig, SourceError, Sources};
 
 impl Sources {
-    /// Grants, changes or revokes a role. Returns whether the person may use the console.
+    /// Grants, changes or revokes a role to match `wanted`. Returns whether the user may access the admin console.
     pub(crate) async fn follow_role(
         &self,
         source: &SourceConfig,
@@ -26,10 +26,11 @@ impl Sources {
         {
             return Ok(true);
         } else if administrators.is_last_owner(account).await? {
-            tracing::warn!(target: "sources", account = %jid, "the last owner has lost the role at the provider; add another owner with `hearth admin grant`");
+            tracing::warn!(target: "sources", account = %jid, "the last owner lost their role at the SSO provider; add another owner with `hearth admin grant`");
             administrators.revoke_all_but_role(account).await?;
             return Ok(false);
         }
+
         let entry = NewAuditEntry {
             actor: granter.clone(),
             address: None,
@@ -57,7 +58,7 @@ impl Sources {
         Ok(is_done && wanted.is_some())
     }
 
-    /// Revokes the roles that a removed source has granted.
+    /// Revokes all roles granted by a removed backend.
     pub(crate) async fn revoke_roles(&self, source: &SourceConfig) -> Result<(), SourceError> {
         for holder in self.storage.administrators().list().await? {
             if holder.granted_by == granter(source)

@@ -1,5 +1,5 @@
-//! The times of comparisons. The senior server makes them. Requests and results are in the database, so that each
-//! server can ask for one, and show it.
+//! Sync scheduling. Only the leader runs syncs, but requests and reports are stored in the database so that any node
+//! can trigger a sync and show its result.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -13,17 +13,17 @@ use tokio_util::task::TaskTracker;
 
 use crate::{SourceError, SourceReport, Sources, accounts::digest, registry::Order, source::Source};
 
-/// Interval of the search for comparisons that are due.
+/// Interval between checks for due syncs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which each server checks that the sources answer.
+/// Interval between backend health checks on each node.
 const PROBE_INTERVAL: Duration = Duration::from_secs(20);
-/// Time until a comparison is repeated during which the source was away.
+/// Delay before retrying a sync during which the backend was unavailable.
 const RETRY_DELAY: Duration = MINUTE;
 
-/// A report, and what it was made for.
+/// A sync report, along with the request and configuration that it applies to.
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    /// [`SourceComparison::requests`] at its start.
+    /// The value of [`SourceComparison::requests`] when the sync started.
     request: i64,
     /// Digest of the settings.
     settings: String,
@@ -31,17 +31,17 @@ struct Stored {
     report: SourceReport,
 }
 
-/// The comparisons at this server. Each is a task, because a slow source must not hold up others.
+/// The syncs running on this node. Each has its own task, so that a slow backend cannot delay the others.
 struct Running {
-    /// By host and source.
+    /// Task handles by host and backend name.
     comparisons: Mutex<HashMap<(String, String), JoinHandle<()>>>,
     tasks: TaskTracker,
     may_go_on: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Sources {
-    /// The jobs of this crate. Comparisons run in `tasks`. They end when `may_go_on` is false: this server stops, or is
-    /// no longer the senior one.
+    /// Returns this crate's scheduled jobs. Syncs are spawned on `tasks` and canceled once `should_continue` returns
+    /// false because the node is shutting down or has lost leadership.
     #[must_use]
     pub fn jobs(
         self: &Arc<Self>,
@@ -92,10 +92,10 @@ impl Sources {
         [compare, probe.on_every_server(), clean_up]
     }
 
-    /// Asks for a comparison, and waits up to `limit` for its result.
+    /// Requests a sync and waits up to `limit` for its report. Returns `None` on timeout.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn request_comparison(
         &self,
@@ -118,40 +118,41 @@ impl Sources {
         Ok(None)
     }
 
-    /// The result of the last comparison with a source.
+    /// Returns the report from a backend's most recent sync.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn last_report(&self, host: &str, name: &str) -> Result<Option<SourceReport>, StorageError> {
         let (_, last) = state_of(&self.storage.accounts().comparisons().await?, host, name);
         Ok(last.map(|last| last.report))
     }
 
-    /// Warnings about sources, each with whether the source is away. Otherwise it is not fully taken over.
+    /// Returns backend health warnings. The flag is `true` for an unavailable backend and `false` for an incomplete
+    /// sync.
     #[crate::boxed]
     pub async fn warnings(&self) -> Vec<(Text, bool)> {
         let all = self.all();
         if all.is_empty() {
             return Vec::new();
         }
-        // Other checks report a database that is away.
+        // Database outages are reported by other health checks.
         let stored = self.storage.accounts().comparisons().await.unwrap_or_default();
         let warning = |source: &Source| {
             let (host, name) = (source.host(), source.name());
             if let Some(why) = source.outage() {
-                return Some((text!("the source {name} of {host} is not responding: {why}"), true));
+                return Some((text!("the authentication backend {name} on {host} is not responding: {why}"), true));
             }
             let why = state_of(&stored, host, name).1?.report.problems.into_iter().next()?;
             Some((
-                text!("the last comparison with the source {name} of {host} was not complete: {why}"),
+                text!("the last sync with the authentication backend {name} on {host} was incomplete: {why}"),
                 false,
             ))
         };
         all.iter().filter_map(|(_, source)| warning(source)).collect()
     }
 
-    /// Starts the comparisons that are due. Returns whether there were any.
+    /// Starts all due syncs and returns whether there were any.
     async fn start_comparisons(self: &Arc<Self>, running: &Arc<Running>) -> Result<bool, StorageError> {
         running.comparisons.lock().retain(|_, task| !task.is_finished());
         let mut idle = self.all();
@@ -159,6 +160,7 @@ impl Sources {
         if idle.is_empty() {
             return Ok(false);
         }
+
         let (stored, mut has_started) = (self.storage.accounts().comparisons().await?, false);
         for (order, source) in idle {
             let ((request, last), settings) =
@@ -190,7 +192,7 @@ impl Sources {
         Ok(has_started)
     }
 
-    /// Returns when a comparison for these settings should end, and can be cancelled.
+    /// Waits until a sync started with `settings` should stop and can be canceled safely.
     async fn until_unwanted(&self, running: &Running, host: &str, settings: &str) {
         while (running.may_go_on)() && settings_digest(&self.order(host)) == settings {
             tokio::time::sleep(POLL_INTERVAL / 10).await;
@@ -201,8 +203,8 @@ impl Sources {
     async fn compare_and_report(&self, source: &Source, host_id: storage::HostId, request: i64, settings: &str) {
         let (host, name) = (source.host(), source.name());
         let mut report = self.compare(host, name).await;
-        if let Some(problem) = report.problems.first().filter(|_| source.outage().is_none()) {
-            tracing::warn!(target: "sources", host, source = name, %problem, "a comparison was not complete");
+        if let Some(problem) = report.problems.first() && source.outage().is_none() {
+            tracing::warn!(target: "sources", host, source = name, %problem, "backend sync was incomplete");
         }
         for problem in &mut report.problems {
             *problem = problem.clone().on_node(&self.node);
@@ -213,9 +215,9 @@ impl Sources {
             was_away: source.outage().is_some(),
             report,
         })
-        .expect("it has only texts and numbers");
+        .expect("sync reports are always serializable");
         if let Err(error) = self.storage.accounts().report_comparison(host_id, name, &bytes).await {
-            tracing::warn!(target: "sources", host, source = name, %error, "could not store the result of a comparison; retrying in a minute");
+            tracing::warn!(target: "sources", host, source = name, %error, "failed to store the sync report; retrying in a minute");
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
@@ -225,7 +227,7 @@ fn key(source: &Source) -> (String, String) {
     (source.host().to_owned(), source.name().to_owned())
 }
 
-/// The number of requests, and the last report.
+/// Returns a backend's sync request counter and latest report.
 fn state_of(all: &[SourceComparison], host: &str, name: &str) -> (i64, Option<Stored>) {
     let found = all.iter().find(|it| it.domain == host && it.source == name);
     let report = found.and_then(|it| decode(it.report.as_deref()?));
@@ -239,7 +241,7 @@ fn decode(bytes: &[u8]) -> Option<Stored> {
     postcard::from_bytes(&padded).ok()
 }
 
-/// Changes with the order and the settings of a host's sources. It is stored, so a secret gives it only 16 bits.
+/// Hashes the order and settings of a host's backends. The digest is stored, so each secret only contributes 16 bits.
 fn settings_digest(order: &Order) -> String {
     let mut text = String::new();
     for config in order.0.iter().map(|source| &source.config) {

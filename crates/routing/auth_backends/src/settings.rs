@@ -1,4 +1,4 @@
-//! The stored lists of sources. One property has all of them, and another one their secrets.
+//! Stored backend configuration. One property lists all backends, and another holds their secrets.
 
 use std::collections::BTreeMap;
 
@@ -11,37 +11,38 @@ use storage::SourceLink;
 
 use crate::Kind;
 
-/// The sources of all hosts.
+/// The backend configuration for all hosts.
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 pub struct Settings {
-    /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth auth-backend.
-    #[property("auth_backends.list", "Sources, as JSON", text = LIST, managed_by = COMMAND)]
+    /// Contains the authentication backends for all hosts. To change them, use the Authentication backends page or
+    /// hearth auth-backend.
+    #[property("auth_backends.list", "Authentication backends (JSON)", text = LIST, managed_by = COMMAND)]
     list: String,
-    /// An object whose keys have the form host/source/setting.
-    #[property("auth_backends.secrets", "Secrets of sources, as JSON", text = SECRETS, managed_by = COMMAND)]
+    /// An object whose keys have the form host/backend/setting.
+    #[property("auth_backends.secrets", "Authentication backend secrets (JSON)", text = SECRETS, managed_by = COMMAND)]
     secrets: String,
-    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
-    #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES, managed_by = COMMAND)]
+    /// Set by earlier versions. This value is migrated to the backend list the next time a backend is changed.
+    #[property("ldap.directories", "LDAP directories (JSON)", text = DIRECTORIES, managed_by = COMMAND)]
     directories: String,
-    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
-    #[property("ldap.secrets", "Passwords for searches, as JSON", text = SECRETS, managed_by = COMMAND)]
+    /// Set by earlier versions. This value is migrated to the backend list the next time a backend is changed.
+    #[property("ldap.secrets", "LDAP bind passwords (JSON)", text = SECRETS, managed_by = COMMAND)]
     directory_passwords: String,
-    /// Applies only to directories set up by earlier versions. Each source now has its own setting.
-    #[property("ldap.refresh_secs", "Time between two comparisons", range = 60..=DAY)]
+    /// Applies only to LDAP directories configured by earlier versions. Each backend now has its own sync interval.
+    #[property("ldap.refresh_secs", "Sync interval", range = 60..=DAY)]
     #[effects(none)]
     #[default(900)]
     directory_refresh_secs: u32,
 }
 
-/// One source, as it is stored.
+/// The stored configuration for one backend.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceConfig {
-    /// Domain of the host.
+    /// The host's domain.
     pub host: String,
-    /// Its name, unique at the host. Accounts belong to this name.
+    /// The backend's name, unique per host. Accounts are linked to the backend by this name.
     pub name: String,
-    /// Name of its [`Kind`].
+    /// The name of the backend's [`Kind`].
     pub kind: String,
     /// Settings that differ from their defaults, as text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -54,7 +55,7 @@ type Secrets = BTreeMap<String, String>;
 const COMMAND: &str = "hearth auth-backend";
 
 const LIST: Check = Check {
-    allowed: StaticText("lists of sources in JSON"),
+    allowed: StaticText("JSON arrays of backends"),
     is_allowed: |text| parse::<Vec<SourceConfig>>(text).is_some(),
 };
 const SECRETS: Check = Check {
@@ -62,12 +63,12 @@ const SECRETS: Check = Check {
     is_allowed: |text| parse::<Secrets>(text).is_some(),
 };
 const DIRECTORIES: Check = Check {
-    allowed: StaticText("lists of directories in JSON"),
+    allowed: StaticText("JSON arrays of directories"),
     is_allowed: |text| parse::<Vec<Map<String, Value>>>(text).is_some(),
 };
 
 impl Settings {
-    /// Properties that store the sources and their secrets.
+    /// Properties that store the backends and their secrets.
     pub const PROPERTIES: [&str; 4] = [
         "auth_backends.list",
         "auth_backends.secrets",
@@ -75,7 +76,8 @@ impl Settings {
         "ldap.secrets",
     ];
 
-    /// The sources of each host that has any, in their order and with their secrets. Hearth's own accounts are among them.
+    /// Returns each host's backends in order of precedence, including their secrets and the entry for local accounts.
+    /// Hosts with only local accounts are omitted.
     #[must_use]
     pub fn by_host(&self) -> BTreeMap<String, Vec<SourceConfig>> {
         let secrets: Secrets = parse(&self.secrets).unwrap_or_default();
@@ -98,6 +100,7 @@ impl Settings {
                 .into_iter()
                 .map(|directory| self.source_of_directory(directory)),
         );
+
         let locals: Vec<SourceConfig> = list.iter().map(|source| SourceConfig::local(&source.host)).collect();
         let mut hosts: BTreeMap<String, Vec<SourceConfig>> = BTreeMap::new();
         for source in list.into_iter().chain(locals) {
@@ -110,7 +113,7 @@ impl Settings {
         hosts
     }
 
-    /// The properties that must change, so that these are the sources.
+    /// Returns the property changes needed to store `hosts` as the new configuration.
     #[must_use]
     pub fn changes_for(&self, hosts: BTreeMap<String, Vec<SourceConfig>>) -> Vec<(&'static str, String)> {
         let mut list: Vec<SourceConfig> = hosts
@@ -121,7 +124,7 @@ impl Settings {
         let mut secrets = Secrets::new();
         for source in &mut list {
             let prefix = source.secret_prefix();
-            // The empty value in the list tells a server that cannot decrypt the secrets that one is missing.
+            // Leave an empty value in the list, so that a node that cannot decrypt the secrets knows one is missing.
             let own = source.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
             secrets.extend(own.map(|(name, secret)| (format!("{prefix}{name}"), std::mem::take(secret))));
         }
@@ -133,7 +136,7 @@ impl Settings {
             .collect()
     }
 
-    /// Converts a directory as versions before schema 14 have stored it.
+    /// Converts an LDAP directory from the format used before schema 14.
     fn source_of_directory(&self, directory: Map<String, Value>) -> SourceConfig {
         const GROUP_FILTER: &str = "(|(objectClass=groupOfNames)(objectClass=posixGroup)(objectClass=group))";
         let mut settings = BTreeMap::from([("name_attribute".to_owned(), "uid".to_owned())]);
@@ -165,7 +168,7 @@ impl Settings {
     }
 }
 
-/// Scheme, host and port of a URL.
+/// Reduces a URL to its scheme, hostname and port.
 fn server_of(url: &str) -> Option<String> {
     let url = url::Url::parse(url).ok()?;
     Some(format!(
@@ -176,10 +179,10 @@ fn server_of(url: &str) -> Option<String> {
 }
 
 impl SourceConfig {
-    /// Name and kind of Hearth's own accounts.
+    /// Name and kind of the pseudo-backend that represents local accounts.
     pub const LOCAL: &str = "local";
 
-    /// Hearth's own accounts.
+    /// Returns the entry that represents a host's local accounts.
     #[must_use]
     pub fn local(host: &str) -> Self {
         Self {
@@ -190,29 +193,29 @@ impl SourceConfig {
         }
     }
 
-    /// Whether it stands for Hearth's own accounts.
+    /// Returns whether this entry represents local accounts.
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.name == Self::LOCAL
     }
 
-    /// Parses the settings. An error does not repeat the value, which may be a secret.
+    /// Parses the settings. Errors never include the value, which may be a secret.
     pub(crate) fn values(&self, kind: &Kind) -> Result<Values, Text> {
         let (known, mut values) = (kind.settings(), Values::default());
         for (name, text) in &self.settings {
             let Some(setting) = known.iter().find(|setting| setting.name == name) else {
                 let names = known.iter().map(|setting| setting.name).collect::<Vec<_>>().join(", ");
-                return Err(text!("there is no setting {name}; the settings are {names}"));
+                return Err(text!("unknown setting {name}; expected one of {names}"));
             };
             if text.is_empty() && is_secret_name(name) {
                 return Err(text!(
-                    "this server cannot read the secret {name}: it needs the key for secrets"
+                    "this node cannot read the secret {name} without the encryption key"
                 ));
             }
             let value = setting
                 .kind
                 .parse(text)
-                .map_err(|bad| text!("the setting {name} allows only {allowed}", allowed = bad.allowed))?;
+                .map_err(|bad| text!("the setting {name} only accepts {allowed}", allowed = bad.allowed))?;
             values.0.insert(setting.name, value);
         }
         Ok(values)
@@ -223,7 +226,7 @@ impl SourceConfig {
     }
 }
 
-/// Parses JSON. Empty text is the default.
+/// Parses JSON, treating a blank string as the default value.
 fn parse<T: Default + DeserializeOwned>(text: &str) -> Option<T> {
     match text.trim() {
         "" => Some(T::default()),
@@ -234,7 +237,7 @@ fn parse<T: Default + DeserializeOwned>(text: &str) -> Option<T> {
 fn write<T: Default + PartialEq + Serialize>(value: &T) -> String {
     match *value == T::default() {
         true => String::new(),
-        false => serde_json::to_string(value).expect("it has only texts"),
+        false => serde_json::to_string(value).expect("backend settings are always serializable"),
     }
 }
 

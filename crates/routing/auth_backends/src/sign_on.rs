@@ -1,4 +1,4 @@
-//! Single sign-on: the login of a browser at a provider.
+//! Browser-based single sign-on (SSO) through an OpenID provider.
 
 use data_encoding::BASE64URL_NOPAD;
 use i18n::{Text, text};
@@ -16,45 +16,45 @@ use crate::{
     vcard::clean,
 };
 
-/// A provider, as login pages offer it.
+/// An SSO provider to offer on login pages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProviderName {
-    /// Domain of the host.
+    /// The host's domain.
     pub host: String,
-    /// Name of the source.
+    /// The backend's name.
     pub source: String,
-    /// Name for people.
+    /// Display name for the login button.
     pub label: String,
 }
 
-/// One login at a provider. The browser keeps it, so any node can finish it.
+/// The state of an SSO login in progress. It is stored in the browser, so any node can complete the login.
 #[derive(Clone)]
 pub struct Attempt {
-    /// Domain of the host.
+    /// The host's domain.
     pub host: String,
-    /// Name of the source.
+    /// The backend's name.
     pub source: String,
-    /// Address to which the provider sends the browser back.
+    /// The URL that the provider redirects the browser back to.
     pub redirect_uri: String,
-    /// A random text that only the browser has.
+    /// A random string held only by the browser.
     pub secret: String,
 }
 
-/// Somebody who has logged in at a provider.
+/// The result of a successful SSO login.
 #[derive(Debug, Clone)]
 pub struct SignedOn {
-    /// The account.
+    /// The account, as created or updated by this login.
     pub account: Account,
-    /// Its address.
+    /// The account's bare JID.
     pub jid: Jid,
-    /// Whether the person may use the console.
+    /// Whether the user may access the admin console.
     pub has_role: bool,
-    /// Time at which the person last proved their identity to the provider, if it tells that.
+    /// When the user last authenticated with the provider (`auth_time`), if reported.
     pub proven_at: Option<Timestamp>,
 }
 
 impl Attempt {
-    /// The state, the nonce, or the verifier of PKCE. None of them reveals another one.
+    /// Derives the state, nonce or PKCE verifier from the secret. Knowing one does not reveal the others.
     pub(crate) fn derived(&self, purpose: &str) -> String {
         let context = [purpose, &self.host, &self.source, &self.redirect_uri].join("\0");
         BASE64URL_NOPAD.encode(&Hash::Sha256.hmac(self.secret.as_bytes(), &[context.as_bytes()]))
@@ -62,7 +62,7 @@ impl Attempt {
 }
 
 impl Sources {
-    /// The providers of all hosts.
+    /// Returns the SSO providers for all hosts.
     #[must_use]
     pub fn providers(&self) -> Vec<ProviderName> {
         let name = |source: &Source| {
@@ -75,29 +75,31 @@ impl Sources {
         self.all().iter().filter_map(|(_, source)| name(source)).collect()
     }
 
-    /// The address to which a browser goes to log in. An earlier login at the provider counts for `max_age_secs`.
+    /// Returns the authorization URL to redirect the browser to. An existing login at the provider is accepted if it is
+    /// at most `max_age_secs` old.
     ///
     /// # Errors
-    /// If there is no such provider, or it does not answer.
+    /// Fails if the provider does not exist or is unavailable.
     #[crate::boxed]
     pub async fn begin_sign_on(&self, attempt: &Attempt, max_age_secs: Option<u64>) -> Result<String, SourceError> {
         let order = self.order(&attempt.host);
         Ok(provider_of(&order, attempt)?.1.login_url(attempt, max_age_secs).await?)
     }
 
-    /// Checks the query with which a browser has come back, and creates or updates the account and its role.
+    /// Validates the callback's query string, then creates or updates the account and its role.
     ///
     /// # Errors
-    /// [`SourceError::Entry`] if the login is refused. Its text is for the person.
+    /// Returns [`SourceError::Entry`] with a user-facing message if the login is rejected.
     #[crate::boxed]
     pub async fn finish_sign_on(&self, attempt: &Attempt, query: &str) -> Result<SignedOn, SourceError> {
         let order = self.order(&attempt.host);
         let (source, provider) = provider_of(&order, attempt)?;
         let code = code_in(query, attempt, provider).map_err(SourceError::Entry)?;
-        // RFC 6749 §4.1.2: a provider that sees a code twice revokes the tokens of its owner.
+        // RFC 6749 §4.1.2: a provider that sees a code twice revokes the user's tokens, so stop replays here.
         if !self.storage.accounts().use_sign_on_code(&Sha256::digest(&code)).await? {
-            return Err(SourceError::Entry(text!("this login was used already")));
+            return Err(SourceError::Entry(text!("this login has already been used")));
         }
+
         let (claims, tokens) = source.request(provider.redeem(attempt, &code)).await?;
         let person = provider.issuer.person(&claims).map_err(SourceError::Entry)?;
         let jid = source.address_of(&person.name).map_err(SourceError::Entry)?;
@@ -108,6 +110,7 @@ impl Sources {
             .await?
             .filter(|account| !account.is_locked(self.storage.now()));
         let account = account.ok_or_else(|| SourceError::Entry(text!("the account is locked")))?;
+
         self.keep_tokens(source, account.id, &tokens).await?;
         let has_role = self
             .follow_role(&source.config, account.id, &jid, provider.role(&claims, account.host))
@@ -120,7 +123,7 @@ impl Sources {
         })
     }
 
-    /// Notes that the provider knows a person now. Returns their new refresh token, encrypted.
+    /// Records that the provider has just confirmed a user, and stores any new refresh token. Returns the sealed token.
     pub(crate) async fn keep_tokens(
         &self,
         source: &Source,
@@ -148,10 +151,10 @@ fn provider_of<'a>(order: &'a Order, attempt: &Attempt) -> Result<(&'a Source, &
     let source = order.named(&attempt.source);
     source
         .zip(source.and_then(Source::provider))
-        .ok_or_else(|| SourceError::Entry(text!("there is no such provider")))
+        .ok_or_else(|| SourceError::Entry(text!("single sign-on provider not found")))
 }
 
-/// The code in an authorization response (RFC 6749 §4.1.2).
+/// Validates an authorization response and extracts its code (RFC 6749 §4.1.2).
 fn code_in(query: &str, attempt: &Attempt, provider: &Provider) -> Result<String, Text> {
     let field = |name: &str| {
         form_urlencoded::parse(query.as_bytes())
@@ -163,17 +166,18 @@ fn code_in(query: &str, attempt: &Attempt, provider: &Provider) -> Result<String
         .as_bytes()
         .ct_eq(attempt.derived("state").as_bytes())
         .into();
-    // RFC 9207: one provider must not get the code of another.
+    // RFC 9207: check `iss` to prevent mix-up attacks, in which one provider receives another's code.
     if !is_own || field("iss").is_some_and(|issuer| issuer != provider.issuer.id) {
         return Err(text!("the provider's response belongs to a different login"));
     }
     field("code").map(Into::into).ok_or_else(|| {
         let error = clean(&field("error_description").or(field("error")).unwrap_or_default());
-        text!("the provider answers: {error}")
+        text!("the provider returned an error: {error}")
     })
 }
 
-/// A refresh token is encrypted for one account and one issuer. No other issuer gets it.
+/// Returns the encryption context that binds a refresh token to its account and issuer, so that it is never sent to a
+/// different issuer.
 pub(crate) fn context(source: &Source, account: AccountId) -> String {
     format!(
         "sign-on {} {}",

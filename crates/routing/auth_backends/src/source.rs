@@ -1,4 +1,5 @@
-//! One source in use. It adds what all kinds need: names, limits, and the record of outages.
+//! A configured backend. Wraps the kind-specific implementation with name mapping, concurrency limits and outage
+//! tracking.
 
 use std::{any::Any, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -25,62 +26,64 @@ use crate::{
 };
 
 const REQUESTS_MAX: usize = 16;
-/// Requests with a password. The others are for comparisons, which strangers must not be able to hold up.
+/// Maximum concurrent password checks. The remaining slots are kept for syncs, which unauthenticated clients must not
+/// be able to stall.
 const PASSWORDS_MAX: usize = 12;
-/// Requests with a password from one network.
+/// Maximum concurrent password checks per client network.
 const PASSWORDS_OF_NETWORK_MAX: usize = 4;
-/// Requests of any kind from one network, including lookups of unknown names.
+/// Maximum concurrent requests of any kind per client network, including lookups of unknown names.
 const REQUESTS_OF_NETWORK_MAX: usize = 12;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "source_requests",
-    subject: "Requests to a source of accounts at the same time",
+    subject: "Concurrent requests to an authentication backend",
     unit: Unit::Count,
     bounds: &[
-        ("source", Bound::Fixed(REQUESTS_MAX)),
-        ("source and IP address", Bound::Fixed(REQUESTS_OF_NETWORK_MAX)),
+        ("backend", Bound::Fixed(REQUESTS_MAX)),
+        ("backend and IP address", Bound::Fixed(REQUESTS_OF_NETWORK_MAX)),
     ],
-    excess: "They wait, and addresses take turns. After the timeout of the source, the login gets a temporary error.",
+    excess: "Further requests wait, and IP addresses are served round-robin. After the backend's timeout, the login \
+         fails with a temporary error.",
 };
 
 pub(crate) const PASSWORDS: Limit = Limit {
     name: "source_password_checks",
-    subject: "Concurrent password checks at a source of accounts",
+    subject: "Concurrent password checks against an authentication backend",
     unit: Unit::Count,
     bounds: &[
-        ("source", Bound::Fixed(PASSWORDS_MAX)),
-        ("source and IP address", Bound::Fixed(PASSWORDS_OF_NETWORK_MAX)),
+        ("backend", Bound::Fixed(PASSWORDS_MAX)),
+        ("backend and IP address", Bound::Fixed(PASSWORDS_OF_NETWORK_MAX)),
     ],
-    excess: "They wait. After the timeout of the source, the login gets a temporary error.",
+    excess: "Further checks wait. After the backend's timeout, the login fails with a temporary error.",
 };
 
-/// Time for which a login waits for a source that does not have its account.
+/// Maximum time a login waits for a backend that does not manage its account.
 const COURTESY_TIMEOUT: Duration = Duration::from_millis(200);
-/// Time for which such logins pass over a source that was too slow.
+/// How long best-effort lookups skip a backend after it has timed out.
 const SLOW_FOR: Duration = Duration::from_secs(30);
-/// Time after which the trusted authorities are read again.
+/// How long the system's trusted CAs are cached.
 const TLS_AGE_MAX: Duration = Duration::from_secs(600);
 
-/// Settings of every source.
+/// Settings common to all backends.
 #[derive(Properties)]
 #[effects(none)]
 pub(crate) struct CommonSettings {
     /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
     /// always removed.
-    #[property("strip_domains", "Domains to remove from names", list = SHORT)]
+    #[property("strip_domains", "Domains to strip from names", list = SHORT)]
     #[effects(LastingAccess, FullControl, Outbound)]
     cut_domains: Vec<String>,
-    /// Allows reserved and look-alike names, and links existing accounts even if the spelling or domain differs. Leave
-    /// this off if users can choose their own names.
+    /// Allows reserved and lookalike names, and links existing accounts even if the spelling or domain differs. Leave
+    /// this disabled if users can choose their own names.
     #[property("trust_names", "Administrators assign all names")]
     #[effects(LastingAccess, FullControl)]
     pub(crate) trusts_names: bool,
-    /// Each comparison imports people, profiles and groups, and ends the sessions of people who have left.
-    #[property("sync_interval_secs", "Time between two comparisons", range = 10..=DAY)]
+    /// Each sync imports users, profiles and groups, and closes the sessions of users who have left.
+    #[property("sync_interval_secs", "Sync interval", range = 10..=DAY)]
     #[default(Duration::from_mins(15))]
     pub(crate) refresh_interval: Duration,
-    /// Members of a new group from this source see each other in their rosters. Groups with more than 1,000 members are
-    /// never shown. You can change this for each group on its page.
+    /// Members of a new group from this backend appear in each other's rosters, unless the group has more than 1,000
+    /// members. You can change this for each group on its page.
     #[property("share_groups", "Show new groups in rosters")]
     #[effects(none)]
     #[default(true)]
@@ -89,8 +92,8 @@ pub(crate) struct CommonSettings {
     #[property("timeout_secs", "Response timeout", range = 1..=15)]
     #[default(Duration::from_secs(8))]
     timeout: Duration,
-    /// Needed if the source's certificate is from a private certificate authority. Empty: the authorities that this
-    /// machine trusts. For a database, specify the authority in its address.
+    /// Required if the backend's certificate is issued by a private CA. If empty, the system's trusted CAs are used.
+    /// For a database, specify the CA in its URL.
     #[property("trusted_cas", "Trusted certificate authorities", text = AUTHORITIES, lines)]
     #[effects(LastingAccess, FullControl, Outbound)]
     authorities: String,
@@ -108,17 +111,17 @@ pub(crate) struct Source {
     pub(crate) inner: Box<dyn AccountSource>,
     requests: Budget<Option<IpAddr>>,
     passwords: Budget<Option<IpAddr>>,
-    /// The reason why the last request has failed, and the number of failures in a row.
+    /// The latest error and the number of consecutive failures, or `None` while the backend is healthy.
     outage: Mutex<Option<(Text, u64)>>,
     slow_until: Mutex<Option<Instant>>,
 }
 
-/// Hearth's own accounts. The crate `auth` checks their passwords.
+/// Placeholder for local accounts, whose passwords are verified by the `auth` crate.
 struct Local;
 
 impl AccountSource for Local {}
 
-/// A source whose settings cannot be used. Its people get no answer: no other source may take their names.
+/// Placeholder for a backend with invalid settings. Every lookup fails, so that no other backend can claim its users.
 struct Unusable(Text);
 
 #[async_trait]
@@ -198,7 +201,7 @@ impl Source {
         self.jwt().map(|it| &it.issuer).or(self.provider().map(|it| &it.issuer))
     }
 
-    /// Its issuer, if clients may log in with tokens.
+    /// Returns the backend's issuer if bearer token login is enabled.
     pub(crate) fn token_issuer(&self) -> Option<&Issuer> {
         self.issuer().filter(|issuer| !issuer.audience.is_empty())
     }
@@ -207,7 +210,7 @@ impl Source {
         self.checks_passwords || self.jwt().is_some_and(|jwt| jwt.hides_scram)
     }
 
-    /// The address for a name of this source (XEP-0106).
+    /// Maps a backend username to a JID, stripping configured domains and applying XEP-0106 escaping.
     pub(crate) fn address_of(&self, name: &str) -> Result<Jid, Text> {
         let is_cut = |domain: &str| self.domains().any(|own| own.eq_ignore_ascii_case(domain));
         let name = name
@@ -215,26 +218,30 @@ impl Source {
             .filter(|(_, domain)| is_cut(domain))
             .map_or(name, |(name, _)| name);
         let jid = Jid::from_parts(Some(&escaping::escape(name)), self.host(), None).ok();
-        // XEP-0106 §4.1: no space at either end. Databases would ignore it.
-        jid.filter(|_| name.trim() == name)
-            .ok_or_else(|| text!("the name cannot be used in a chat address"))
+        // XEP-0106 §4.1 forbids leading and trailing spaces, which databases would ignore.
+        match jid {
+        Some(jid) if name.trim() == name => Ok(jid),
+        _ => Err(text!("the name cannot be used in a chat address")),
+        }
     }
 
     fn domains(&self) -> impl Iterator<Item = &str> {
         self.common.cut_domains.iter().map(String::as_str).chain([self.host()])
     }
 
-    /// Asks about an address. `known_name` is the name of its person in this source; empty if that is not known.
+    /// Looks up the user for `jid` and verifies `password`, if given. `known_name` is their backend username, or empty
+    /// if it is unknown.
     pub(crate) async fn find(
         &self,
         jid: &Jid,
         known_name: &str,
         password: Option<&str>,
     ) -> Result<Answer, SourceError> {
-        // An LDAP server accepts an empty password for everybody (RFC 4513 §5.1.2).
+        // LDAP servers accept an empty password for any user as an unauthenticated bind (RFC 4513 §5.1.2).
         if password.is_some_and(|password| password.is_empty() || password.len() > protocol::sasl::PASSWORD_MAX_BYTES) {
             return Ok(Answer::Wrong);
         }
+
         let is_meant = |name: &str| self.address_of(name).is_ok_and(|address| address == *jid);
         let plain = escaping::unescape(jid.local().unwrap_or_default());
         let mut names = vec![known_name.to_owned()];
@@ -245,6 +252,7 @@ impl Source {
                 .collect();
             names.retain(|name| is_meant(name));
         }
+
         for name in names {
             match self.request(self.inner.find(&name, password)).await? {
                 Answer::Unknown => {}
@@ -255,7 +263,7 @@ impl Source {
         Ok(Answer::Unknown)
     }
 
-    /// [`Self::find`] for a client at `from`.
+    /// Like [`Self::find`], but subject to the password check quota for the client at `from`.
     pub(crate) async fn check_password(
         &self,
         jid: &Jid,
@@ -269,7 +277,7 @@ impl Source {
         self.find(jid, known_name, Some(password)).await
     }
 
-    /// Whether this source has an address. It is not given a password.
+    /// Returns whether this backend has a user for `jid`. No password is sent.
     pub(crate) async fn knows(&self, jid: &Jid) -> Result<bool, SourceError> {
         match self.find(jid, "", None).await {
             Err(SourceError::Entry(_)) => Ok(true),
@@ -277,7 +285,8 @@ impl Source {
         }
     }
 
-    /// Looks up the address of another source's account, whose login must not wait. The comparison finds what this misses.
+    /// Looks up an account managed by another backend, with a short timeout so that its login is not delayed. The next
+    /// sync catches anything this misses.
     pub(crate) async fn find_at_once(&self, jid: &Jid) -> Option<Answer> {
         if self.slow_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;
@@ -289,7 +298,7 @@ impl Source {
         answer.ok()?.ok()
     }
 
-    /// Runs a request within the limits, and notes whether the source answers.
+    /// Runs a request under the concurrency limit and timeout, and updates the outage state.
     pub(crate) async fn request<T>(
         &self,
         work: impl Future<Output = Result<T, SourceError>>,
@@ -300,17 +309,17 @@ impl Source {
         result
     }
 
-    /// Waits for a slot within the client's share. A timeout here is not recorded as an outage of the source.
+    /// Waits for a slot within the client's quota. A timeout here does not count as a backend outage.
     async fn turn(
         &self,
         queue: &Budget<Option<IpAddr>>,
         client: Option<IpAddr>,
     ) -> Result<Permit<Option<IpAddr>>, SourceError> {
         let turn = timeout(self.common.timeout, queue.take(client, 1)).await;
-        turn.map_err(|_| SourceError::Failed(text!("too many logins are waiting for the source")))
+        turn.map_err(|_| SourceError::Failed(text!("too many logins are waiting for the backend")))
     }
 
-    /// Logs the start and the end of an outage, and the 10th, 100th and so on of its failures.
+    /// Updates the outage state. Logs the start and end of an outage, and its 10th failure, 100th failure and so on.
     pub(crate) fn note(&self, error: Option<&SourceError>) {
         let (host, source, mut outage) = (self.host(), self.name(), self.outage.lock());
         let before = outage.take().map_or(0, |(_, failures)| failures);
@@ -318,30 +327,31 @@ impl Source {
             let failures = before + 1;
             *outage = Some((error.clone(), failures));
             if failures == 10_u64.pow(failures.ilog10()) {
-                tracing::warn!(target: "sources", host, source, %error, failures, "a source of accounts does not answer");
+                tracing::warn!(target: "sources", host, source, %error, failures, "authentication backend is not responding");
             }
         } else if before > 0 {
-            tracing::info!(target: "sources", host, source, failures = before, "a source of accounts answers again");
+            tracing::info!(target: "sources", host, source, failures = before, "authentication backend has recovered");
         }
     }
 
-    /// The reason why the source does not answer this server now.
+    /// Returns the latest error if the backend is currently unavailable from this node.
     pub(crate) fn outage(&self) -> Option<Text> {
         self.outage.lock().as_ref().map(|(why, _)| why.clone())
     }
 }
 
-/// Limits the time of a request. Libraries panic at some answers; that is an error, too.
+/// Runs a request with a timeout. Panics become errors, since client libraries panic on some responses.
 pub(crate) async fn guarded<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, SourceError>>,
 ) -> Result<T, SourceError> {
     match timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
         Ok(Ok(Err(SourceError::Failed(why)))) if why.to_string().contains("UnknownIssuer") => {
-            Err(text!("{why}; if the certificate is from a private authority, add it to the trusted certificate authorities (setting: authorities)").into())
+            Err(text!("{why}; if the certificate is issued by a private CA, add that CA to the trusted CAs (setting: \
+                 authorities)").into())
         }
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(text!("the response cannot be read").into()),
+        Ok(Err(_)) => Err(text!("failed to parse the response").into()),
         Err(_) => Err(too_slow(limit).into()),
     }
 }
@@ -350,7 +360,7 @@ pub(crate) fn too_slow(limit: Duration) -> Text {
     text!("no response within {secs} s", secs = limit.as_secs())
 }
 
-/// TLS settings that trust only these authorities. `None` if there are none.
+/// Builds a TLS configuration that trusts only the CAs in `pem`. Returns `None` if there are none or one is invalid.
 fn trusting(pem: &str) -> Option<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -365,7 +375,7 @@ fn trusting(pem: &str) -> Option<Arc<ClientConfig>> {
     })
 }
 
-/// Reading the authorities of this machine takes too long for each connection.
+/// Caches a TLS configuration, because loading the system's CAs is too slow to do for every connection.
 fn cached(read: TlsSource) -> TlsSource {
     let last: Mutex<Option<(Instant, Arc<ClientConfig>)>> = Mutex::default();
     Arc::new(move || {

@@ -1,4 +1,5 @@
-//! Profiles in vCards (XEP-0054). The parts that a source has follow it. Users keep all others.
+//! Syncs backend profiles into vCards (XEP-0054). Fields that the backend provides are overwritten, and all others stay
+//! under the user's control.
 
 use data_encoding::BASE64;
 use protocol::{Element, ErrorType, Jid, ns, stream::tree};
@@ -6,13 +7,15 @@ use storage::AccountId;
 
 use crate::{Profile, SourceError, Sources};
 
-/// Maximum size of a photo. Greater ones are left out.
+/// Maximum photo size. Larger photos are skipped.
 const PHOTO_BYTES_MAX: usize = 100 * 1024;
-/// Maximum length of a text from a source, in characters.
+/// Maximum length of a backend-supplied string, in characters.
 const TEXT_CHARS_MAX: usize = 200;
 
 impl Sources {
-    /// Puts a changed profile into a vCard, and a changed photo if there is one. Returns `false` if that must be repeated.
+    /// Applies a profile change to an account's vCard. Returns `false` if the update must be retried.
+    ///
+    /// `photo` is `None` to keep the current photo, and `Some(None)` to remove it.
     pub(crate) async fn update_vcard(
         &self,
         jid: &Jid,
@@ -26,18 +29,18 @@ impl Sources {
         let mut card = with_profile(stored.clone().unwrap_or_else(|| element("vCard")), before, after);
         match photo.map(|photo| photo.as_deref().map(photo_element)) {
             Some(Some(None)) => {
-                tracing::info!(target: "sources", account = %jid, "a photo is left out: it is neither JPEG nor PNG, or above 100 KiB");
+                tracing::info!(target: "sources", account = %jid, "skipped a photo that is not JPEG or PNG, or exceeds 100 KiB");
             }
             Some(photo) => card = replaced(&card, "PHOTO", photo.flatten()),
             None => {}
         }
-        // As a request of the user, so that contacts learn of the new name and avatar.
+        // Submit the vCard on the user's behalf, so that contacts are notified of the new name and avatar.
         if stored.as_ref() != Some(&card)
             && let Err(error) = router
                 .request_as_owner(&router.accounts().get_or_insert(account, jid), card)
                 .await
         {
-            tracing::warn!(target: "sources", account = %jid, ?error, "could not put a profile into a vCard");
+            tracing::warn!(target: "sources", account = %jid, ?error, "failed to update a vCard from the backend profile");
             return Ok(error.kind != ErrorType::Wait);
         }
         self.storage.vcards().mark_unedited(account).await?;
@@ -62,7 +65,8 @@ impl Profile {
         }
     }
 
-    /// The elements of a vCard that it decides about. A full name decides about its parts, too.
+    /// Returns the vCard elements that this profile controls, where `None` removes the element. A full name also
+    /// controls the given and family names.
     fn elements(&self) -> Vec<(&'static str, Option<Element>)> {
         let mut elements = Vec::new();
         if !self.full_name.is_empty() {
@@ -84,7 +88,7 @@ impl Profile {
     }
 }
 
-/// A text of a source, as XML and a log line can have it.
+/// Truncates a backend-supplied string and makes it safe for XML and log output.
 pub(crate) fn clean(text: &str) -> String {
     let usable = text
         .chars()
@@ -92,7 +96,7 @@ pub(crate) fn clean(text: &str) -> String {
     usable.take(TEXT_CHARS_MAX).collect::<String>().trim().to_owned()
 }
 
-/// The vCard after a change of the profile.
+/// Applies the profile change from `before` to `after` to a vCard.
 pub(crate) fn with_profile(card: Element, before: &Profile, after: &Profile) -> Element {
     let mut changes = after.elements();
     for (name, _) in before.elements() {
@@ -115,7 +119,7 @@ fn replaced(card: &Element, name: &str, part: Option<Element>) -> Element {
     element("vCard").children_from(parts)
 }
 
-/// `None` if the photo is too large, or of another kind.
+/// Builds a `<PHOTO/>` element. Returns `None` if the photo is too large or is not JPEG or PNG.
 fn photo_element(photo: &[u8]) -> Option<Element> {
     let kinds: [(&[u8], _); 2] = [(&[0xff, 0xd8, 0xff], "image/jpeg"), (b"\x89PNG", "image/png")];
     let (_, kind) = kinds

@@ -1,9 +1,12 @@
-//! Admission of logins. When more clients come than the server can serve, they take turns.
+//! Admission control for logins.
 //!
-//! Without turns, thousands of handshakes and queries would stand in line before the stanzas of users who are online, and
-//! would all miss their timeouts together. So each expensive step of a login needs a turn, and there are few. A step gives
-//! its turn up after a short time, so that a slow client or directory keeps nobody waiting. But it keeps the turn while
-//! queries wait for the database. So logins begin no faster than the database serves them.
+//! During a login storm, thousands of TLS handshakes and database queries would queue ahead of the stanzas of online
+//! users, and then all time out together. To prevent this, each expensive login step must first acquire one of a few
+//! permits.
+//!
+//! A step releases its permit after a short time even if it has not finished, so a slow client or directory server
+//! cannot stall other logins. While the database is congested, however, it keeps the permit. This backpressure admits
+//! logins no faster than the database can serve them.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -17,23 +20,22 @@ use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::timeout};
 
-/// Steps at the same time: enough to keep the processors and the connections to the database busy.
+/// Number of concurrent steps, chosen to keep the CPUs and database connections busy.
 const TURNS: usize = 32;
 
-/// Each turn with a multiple of this number goes to the step that has waited longest, whatever its kind. Otherwise a flood
-/// of wrong passwords would keep all handshakes waiting.
+/// Every nth permit goes to the longest-waiting step regardless of priority, so that a flood of wrong passwords cannot
+/// starve handshakes.
 const TURN_OF_OLDEST: u64 = 8;
 
 pub(crate) const LOGIN_STEPS: Limit = Limit {
     name: "c2s_login_steps",
-    subject: "Handshakes, password checks and resource bindings at the same time",
+    subject: "Concurrent TLS handshakes, password checks and resource bindings",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(TURNS))],
-    excess: "The client waits. Clients that resume a stream go first, then those whose login is furthest.",
+    excess: "The client waits. Resuming clients go first, followed by those closest to completing their login.",
 };
 
-/// An expensive step of a login. Those that stand first here get their turns first: a login that has begun is finished
-/// before new ones begin.
+/// An expensive login step. Variants are in descending priority, so logins in progress finish before new ones start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoginStep {
     Resume,
@@ -43,17 +45,17 @@ pub(crate) enum LoginStep {
 }
 
 impl LoginStep {
-    /// Longest time for which the step keeps its turn, unless the database is congested.
+    /// Returns how long the step may hold its permit while the database is not congested.
     fn turn_max(self) -> Duration {
         match self {
-            // Most of a handshake is waiting for the client.
+            // A handshake spends most of its time waiting for the client.
             Self::Handshake => Duration::from_millis(5),
             Self::Resume | Self::Bind | Self::Authenticate => Duration::from_millis(100),
         }
     }
 }
 
-/// The turns of one server.
+/// A priority semaphore for this node's login steps.
 pub(crate) struct Admission {
     state: Mutex<State>,
     is_database_congested: Box<dyn Fn() -> bool + Send + Sync>,
@@ -62,14 +64,16 @@ pub(crate) struct Admission {
 #[derive(Default)]
 struct State {
     taken: usize,
-    /// Steps that wait, for each kind. A stream has at most one.
+    /// Waiters, indexed by `LoginStep`. Each stream has at most one entry.
     waiting: [Queue; 4],
+    /// Sequence number of the most recent waiter.
     arrivals: u64,
+    /// Number of times a permit has been passed to a waiter.
     passed_on: u64,
 }
 
 impl State {
-    /// Removes the step that gets the next turn.
+    /// Dequeues the waiter that receives the next permit.
     fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
         let mut queues = self.waiting.iter_mut().filter(|queue| !queue.order.is_empty());
         let queue = match (self.passed_on + 1).is_multiple_of(TURN_OF_OLDEST) {
@@ -81,11 +85,11 @@ impl State {
     }
 }
 
-/// Waiting steps. The networks of the clients take turns, so a flood from one of them delays mostly itself.
+/// Waiters of equal priority, served round-robin by client network so that a flood mostly delays its own source.
 #[derive(Default)]
 struct Queue {
     order: VecDeque<IpAddr>,
-    /// The steps of each network in `order`, with the numbers of their arrival.
+    /// Waiters for each network in `order`, with their arrival sequence numbers.
     steps: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Turn>)>>,
 }
 
@@ -115,7 +119,9 @@ impl Queue {
     }
 }
 
-/// Dropping it passes it on. It has no admission only while that is tried.
+/// Permission to run one step. Dropping it passes it to the next waiter.
+///
+/// The field is `None` only during that handoff.
 struct Turn(Option<Arc<Admission>>);
 
 impl Admission {
@@ -126,7 +132,7 @@ impl Admission {
         })
     }
 
-    /// Runs a step of the client at `address` when it is its turn.
+    /// Waits for a permit on behalf of the client at `address`, then runs `work`.
     pub(crate) async fn run<T>(self: Arc<Self>, address: IpAddr, step: LoginStep, work: impl Future<Output = T>) -> T {
         let turn = Arc::clone(&self).take(address, step).await;
         let mut work = pin!(work);
@@ -171,7 +177,7 @@ impl Drop for Turn {
             drop(state);
             match next.send(Self(Some(Arc::clone(&admission)))) {
                 Ok(()) => return,
-                // Its stream has ended.
+                // The waiter's stream has closed. Disarm the permit and try the next waiter.
                 Err(mut turn) => turn.0 = None,
             }
         }
@@ -188,7 +194,7 @@ mod tests {
 
     const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 
-    /// An admission whose turns are all taken by steps that never end.
+    /// Returns an `Admission` whose permits are all held by steps that never finish.
     async fn busy() -> Arc<Admission> {
         let admission = Admission::new(|| false);
         for _ in 0..TURNS {
@@ -215,7 +221,7 @@ mod tests {
         assert_eq!(*order.lock(), []);
         turns.pop();
         for task in tasks {
-            task.await.expect("it does not panic");
+            task.await.expect("task should not panic");
         }
         assert_eq!(*order.lock(), [Resume, Resume, Bind, Authenticate, Handshake]);
     }
@@ -227,7 +233,7 @@ mod tests {
         for _ in 0..10 * TURNS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
         }
-        handshake.await.expect("it does not panic");
+        handshake.await.expect("task should not panic");
         assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
     }
 

@@ -1,4 +1,4 @@
-//! A bound stream without its connection: the state that resumption moves to the next one, and the end of a session.
+//! The part of a bound stream that outlives its connection, and session teardown.
 
 use std::{collections::VecDeque, mem, sync::Arc, thread};
 
@@ -7,26 +7,25 @@ use tokio::runtime::Handle;
 
 use crate::{Server, client_state::ClientState, resume, stream_management::StreamManagement};
 
-/// State of a stream with a bound resource. On resumption it moves to another connection.
+/// State of a stream with a bound resource. Resumption moves it to a new connection.
 ///
-/// It may be dropped at any time, for example when a login is cancelled or a task fails. Another task then keeps the
-/// stream for its client, or ends the session. A stream kept in this way does not count as a connection. The limit of
-/// sessions per account applies to it.
+/// It is safe to drop this at any time, for example when a login is canceled or a task panics: `Drop` spawns a task
+/// that either waits for the client to resume or ends the session. While it waits, the stream counts toward the
+/// per-account session limit but not toward connection limits.
 pub(crate) struct BoundStream {
-    /// Server that keeps a dropped stream. `None` once the session has ended or moved to another node.
+    /// Used by `Drop` to recover the stream. `None` once the session has ended or moved to another node.
     server: Option<Arc<Server>>,
     pub(crate) session: Arc<Session>,
     pub(crate) management: Option<StreamManagement>,
     pub(crate) client_state: ClientState,
-    /// Stanzas from the inbox that are to be written next. Empty between events.
+    /// Stanzas taken from the inbox and due to be written next. Empty between events.
     pub(crate) due: VecDeque<Delivery>,
-    /// Stanzas that the socket has not accepted yet. Without stream management, a stanza counts as delivered when the
-    /// socket has accepted it, because the client sends no acknowledgement.
+    /// Stanzas not yet flushed to the socket. Without stream management the client sends no acks, so a stanza counts as
+    /// delivered once it is flushed.
     pub(crate) unwritten: VecDeque<Delivery>,
 }
 
 impl BoundStream {
-    /// Creates the state of a stream whose resource was just bound.
     pub(crate) fn new(server: &Arc<Server>, session: Arc<Session>) -> Self {
         Self {
             server: Some(server.clone()),
@@ -38,12 +37,11 @@ impl BoundStream {
         }
     }
 
-    /// Whether the client may resume the stream.
     pub(crate) fn is_resumable(&self) -> bool {
         self.management.as_ref().is_some_and(StreamManagement::is_resumable)
     }
 
-    /// Updates the session's statistics after a change of the stream's state.
+    /// Copies the stream management mode and client state to the session's statistics.
     pub(crate) fn record_state(&self) {
         let stats = &self.session.stats;
         stats.set_acks(match &self.management {
@@ -62,7 +60,7 @@ impl BoundStream {
         }
     }
 
-    /// Holds back those of the due stanzas that an inactive client gets later.
+    /// Removes the due stanzas that can be deferred, if the client is inactive.
     pub(crate) fn hold_back(&mut self, max_held: usize) {
         if self.client_state.is_inactive() {
             let due = mem::take(&mut self.due).into_iter();
@@ -72,7 +70,7 @@ impl BoundStream {
         }
     }
 
-    /// Marks the first due stanza as sent. It is kept until the client has it.
+    /// Marks the first due stanza as sent, retaining it until its delivery is confirmed.
     pub(crate) fn mark_sent(&mut self) {
         let Some(delivery) = self.due.pop_front() else { return };
         match &mut self.management {
@@ -81,14 +79,14 @@ impl BoundStream {
         }
     }
 
-    /// Stores the due stanzas for the stream's next connection. An inactive client gets only the latest presence of
-    /// each sender, as on a connection.
+    /// Buffers the due stanzas for the next connection. Inactive clients still receive only the latest presence from
+    /// each sender.
     pub(crate) fn keep_due(&mut self, max_held: usize) {
         self.hold_back(max_held);
         self.keep_all(VecDeque::new());
     }
 
-    /// Stores these stanzas for the stream's next connection, and holds none of them back.
+    /// Buffers the due stanzas and `stanzas` for the next connection, even if the client is inactive.
     pub(crate) fn keep_all(&mut self, stanzas: VecDeque<Delivery>) {
         self.due.extend(stanzas);
         while !self.due.is_empty() {
@@ -97,7 +95,7 @@ impl BoundStream {
         self.due = VecDeque::new();
     }
 
-    /// Stanzas that the client may not have received, without held-back presence.
+    /// Returns the stanzas that the client may not have received, excluding deferred presence.
     pub(crate) fn undelivered_mut(&mut self) -> Vec<&mut Delivery> {
         let mut undelivered: Vec<_> = self.unwritten.iter_mut().collect();
         if let Some(management) = &mut self.management {
@@ -107,8 +105,7 @@ impl BoundStream {
         undelivered
     }
 
-    /// Returns the session and the stanzas that its client did not receive. The caller ends the session or moves it to
-    /// another node.
+    /// Returns the session and its undelivered stanzas. The caller must end the session or transfer it to another node.
     pub(crate) fn into_parts(mut self) -> (Arc<Session>, VecDeque<Delivery>) {
         self.server = None;
         let mut undelivered = mem::take(&mut self.unwritten);
@@ -134,12 +131,12 @@ impl Drop for BoundStream {
             due: mem::take(&mut self.due),
             unwritten: mem::take(&mut self.unwritten),
         };
-        // After a panic the state may be wrong, so the session ends.
+        // A panic may have left the state inconsistent, so it must not be resumed.
         let is_valid = !thread::panicking();
         let streams = server.streams.clone();
         let keeping = async move {
-            // Set only here, not when the future is created: a runtime that shuts down drops the future at once. The
-            // drop must not start another task.
+            // Rearm `Drop` only once the task runs. A runtime that is shutting down drops the future immediately, and
+            // that drop must not spawn yet another task.
             bound.server = Some(server.clone());
             if is_valid {
                 resume::keep(&server, bound).await;
@@ -151,8 +148,9 @@ impl Drop for BoundStream {
     }
 }
 
-/// Ends the session. The router decides about stanzas that the client did not receive. The caller must not be
-/// cancelled.
+/// Ends the session and hands its undelivered stanzas back to the router.
+///
+/// This function is not cancel-safe.
 pub(crate) async fn end(server: &Server, bound: BoundStream) {
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);

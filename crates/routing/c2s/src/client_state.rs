@@ -1,32 +1,32 @@
-//! XEP-0352: Client State Indication. An inactive client gets important stanzas at once and the others later.
+//! Client State Indication (XEP-0352).
+//!
+//! An inactive client receives important stanzas immediately, while presence updates are held back.
 
 use std::collections::{HashMap, VecDeque};
 
 use protocol::{Element, Jid, Kind, PresenceType};
 use router::{Delivery, is_transient};
 
-/// Size of the presences that are held back, in bytes. When there are more, they are sent at once.
+/// Maximum total size of held presence. Exceeding it flushes all held stanzas.
 pub(crate) const HELD_BYTES_MAX: usize = 512 * 1024;
 
-/// State of a client, and the presences held back while it is inactive.
+/// Tracks whether a client is inactive, and the presence held back in the meantime.
 #[derive(Debug, Default)]
 pub(crate) struct ClientState {
     is_inactive: bool,
-    /// The latest presence of each sender, with its place in the order of arrival.
+    /// The latest presence from each sender, with its arrival sequence number.
     held: HashMap<Jid, (usize, Delivery)>,
-    /// Place of the next presence.
     next_place: usize,
-    /// Size of these presences, in bytes.
+    /// Total size of the stanzas in `held`.
     held_bytes: usize,
 }
 
 impl ClientState {
-    /// Whether the client is inactive.
     pub(crate) fn is_inactive(&self) -> bool {
         self.is_inactive
     }
 
-    /// Handles `<active/>` or `<inactive/>`. Returns held stanzas that are due now.
+    /// Handles `<active/>` or `<inactive/>`, and returns any held stanzas that must now be sent.
     pub(crate) fn change(&mut self, element: &Element) -> VecDeque<Delivery> {
         if element.name == "inactive" {
             self.is_inactive = true;
@@ -35,14 +35,15 @@ impl ClientState {
         self.activate()
     }
 
-    /// Marks the client as active. Returns the held stanzas, which are due now.
+    /// Marks the client as active and returns the held stanzas for sending.
     pub(crate) fn activate(&mut self) -> VecDeque<Delivery> {
         self.is_inactive = false;
         self.take()
     }
 
-    /// Returns the stanzas to send to an inactive client after `delivery` has come. An important one takes the held
-    /// ones along: the client's radio is awake anyway.
+    /// Processes a delivery for an inactive client and returns the stanzas to send now.
+    ///
+    /// An important stanza also flushes the held ones, since it wakes the device's radio anyway.
     pub(crate) fn filter(&mut self, delivery: Delivery, max_held: usize) -> VecDeque<Delivery> {
         match (delivery.stanza.kind, &delivery.stanza.from) {
             (Kind::Presence(PresenceType::Available | PresenceType::Unavailable), Some(from)) => {
@@ -54,7 +55,7 @@ impl ClientState {
                     VecDeque::new()
                 }
             }
-            // A chat state is out of date when the user looks again.
+            // A chat state would be stale by the time the user returns.
             (Kind::Message(_), _) if is_transient(&delivery.stanza) && delivery.log_id.is_none() => VecDeque::new(),
             _ => {
                 let mut all = self.take();

@@ -1,5 +1,7 @@
-//! Fenced nodes. The other nodes may have declared this one dead and taken over its sessions. So every stream stops in
-//! two places: it handles nothing that it has read, and writes nothing.
+//! Pauses streams while this node is fenced.
+//!
+//! Peers may have declared a fenced node dead and adopted its sessions. Until the fence is lifted, a stream must
+//! therefore neither process input that it has already read nor write any output.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -7,7 +9,8 @@ use router::{InboxEvent, Session};
 
 use crate::Server;
 
-/// Waits until the node may act again. Returns false if the session is closed before, as after too long a time.
+/// Waits until the fence is lifted. Returns `false` if the session is closed first, for example because the node stayed
+/// fenced for too long.
 pub(crate) async fn wait_until_active(server: &Arc<Server>, session: &Session) -> bool {
     let closed = async { while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll_signals(cx)).await {} };
     let is_active = tokio::select! {
@@ -15,7 +18,7 @@ pub(crate) async fn wait_until_active(server: &Arc<Server>, session: &Session) -
         () = closed => false,
         () = server.router.until_active() => true,
     };
-    // `closed` has consumed notifications of the inbox.
+    // Polling `closed` may have consumed inbox notifications, so signal the inbox again.
     session.inbox.notify();
     is_active
 }

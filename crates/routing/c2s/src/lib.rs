@@ -1,19 +1,15 @@
-//! Client streams: from an accepted connection to a bound session, and to its end. `stream` has the parts that do not
-//! depend on clients.
+//! Client-to-server (c2s) streams, from the accepted connection to the end of the session.
 //!
-//! | topic | module |
-//! |---|---|
-//! | steps before a resource is bound | `negotiation/`, one file for each step |
-//! | limit on streams without a login | `pending_logins` |
-//! | turns for logins when many clients come at once | `admission` |
-//! | the task of a bound stream | `session` |
-//! | state that outlives a connection, and the end of a session | `bound_stream` |
-//! | resumption (XEP-0198) | `stream_management`, `resume` |
-//! | resumption on another node of the cluster | `remote_resume` |
-//! | streams of phones that sleep | `sleep` |
-//! | inactive clients (XEP-0352) | `client_state` |
-//! | pause while the node is fenced | `fence` |
-//! | shutdown of the server | `shutdown` |
+//! This crate builds on `stream`, which contains everything that is not specific to clients.
+//!
+//! - `negotiation`: the steps up to resource binding, one per file
+//! - `pending_logins`, `admission`: overload protection for logins
+//! - `session`: the event loop of a bound stream
+//! - `bound_stream`: state that outlives a connection, and session teardown
+//! - `stream_management`, `resume`, `remote_resume`: acks and resumption (XEP-0198), on this node or a peer
+//! - `hibernation`: streams of disconnected devices that have push notifications
+//! - `client_state`: traffic reduction for inactive clients (XEP-0352)
+//! - `fence`, `shutdown`: pausing streams on a fenced node, and draining them at shutdown
 
 mod admission;
 mod bound_stream;
@@ -53,7 +49,7 @@ use resume::Resumptions;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[&session::BYTES, &pending_logins::PENDING, &admission::LOGIN_STEPS];
 
-/// XEPs about client streams.
+/// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[
     Xep(198, "1.6.3"),
     Xep(352, "1.0.0"),
@@ -63,16 +59,16 @@ pub const XEPS: &[Xep] = &[
     Xep(445, "0.2.0"),
 ];
 
-/// First step on a listener's connections.
+/// Selects how a listener's connections negotiate TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Begin {
-    /// The stream header. STARTTLS is offered (RFC 6120 §5).
+    /// Connections start in plaintext and are offered STARTTLS (RFC 6120 §5).
     StartTls,
-    /// The TLS handshake (XEP-0368).
+    /// Connections start with the TLS handshake (XEP-0368).
     DirectTls,
 }
 
-/// Serves client streams.
+/// Accepts client connections and holds the state that their streams share.
 pub struct Server {
     myself: Weak<Self>,
     router: Arc<Router>,
@@ -80,13 +76,13 @@ pub struct Server {
     tls: TlsServer,
     settings: Arc<ArcSwap<Settings>>,
     resumptions: Resumptions,
-    /// Byte rates of accounts whose connections have ended. A client that connects again gets no new burst.
+    /// Rate limiter state left by each account's closed connections, so that reconnecting does not grant a fresh burst.
     account_rates: KeyedRate<storage::AccountId>,
     pending_logins: Arc<PendingLogins>,
     admission: Arc<admission::Admission>,
     streams: TaskTracker,
     stopping: CancellationToken,
-    /// Whether clients are to resume their streams on other nodes; see `shutdown`.
+    /// Set during shutdown if clients should resume their streams on other nodes.
     is_handing_over: AtomicBool,
 }
 
@@ -140,12 +136,13 @@ impl Server {
         listener.serve(self.stopping.clone(), accept).await;
     }
 
-    /// Serves a client on a connection of another listener, such as a WebSocket, in a task of its own.
+    /// Spawns a task to serve a connection that was accepted elsewhere, such as a WebSocket.
     ///
-    /// Create the connection with [`Limits::before_authentication`]. `permit` is held until the session has ended or
-    /// continues on another connection.
+    /// Create the connection with [`Limits::before_authentication`]. `permit` is held until the session ends or is
+    /// resumed on another connection.
     ///
-    /// Keep the returned value as long as the connection needs memory without the stream, and end it when it is evicted.
+    /// If the transport holds memory independently of the stream, keep the returned handle for as long as it does, and
+    /// shut the transport down when the login is evicted.
     pub fn serve_connection(
         self: &Arc<Self>,
         connection: Box<dyn Connection>,
@@ -177,10 +174,11 @@ impl Server {
         login: PendingLogin,
         permit: Option<Arc<ConnectionPermit>>,
     ) {
-        // Negotiation needs much memory that a session does not. On the heap, it is freed afterwards.
+        // The negotiation future is much larger than the session's. Boxing it frees that memory once the stream is
+        // bound.
         let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(begin)).await;
         if let Some((bound, connection)) = negotiated {
-            if let Some(permit) = permit.as_ref().filter(|_| !bound.session.account.is_self_made()) {
+            if let Some(permit) = &permit && !bound.session.account.is_self_made() {
                 permit.count_known_user();
             }
             session::run(self, bound, connection).await;
@@ -188,19 +186,19 @@ impl Server {
         drop(permit);
     }
 
-    /// Current settings. They apply to new connections.
+    /// Returns the settings that apply to new connections.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load_full()
     }
 
-    /// Whether accounts of this domain can log in here.
+    /// Returns whether `domain` is one of this server's virtual hosts.
     #[must_use]
     pub fn serves(&self, domain: &str) -> bool {
         self.router.hosts().contains(domain)
     }
 
-    /// Discards a stanza whose sender was blocked while it waited for the client. Returns whether it did.
+    /// Discards a queued stanza if its sender has since been blocked. Returns `true` if it was discarded.
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
         let is_blocked = !delivery.holds_ack() && self.router.blocklist().refuses(&delivery.stanza);
         if is_blocked {
@@ -214,7 +212,7 @@ impl Server {
         is_blocked
     }
 
-    /// Marks rows of the message log as delivered.
+    /// Marks message log rows as delivered.
     fn acknowledge(&self, session: &Session, rows: Vec<LogId>) {
         if rows.is_empty() {
             return;
@@ -229,7 +227,7 @@ impl Server {
     }
 }
 
-/// The whole stream for a connection that a limit refuses (RFC 6120 §4.9.1.2, §4.9.3.17).
+/// Builds the complete error stream for a connection that exceeds a limit (RFC 6120 §4.9.1.2, §4.9.3.17).
 fn refused_stream(refusal: Refusal) -> String {
     let (client, streams, errors) = (ns::CLIENT, ns::STREAM, ns::STREAM_ERRORS);
     format!(
@@ -239,7 +237,7 @@ fn refused_stream(refusal: Refusal) -> String {
     )
 }
 
-/// Closes a stream, with an error if there is one.
+/// Closes a stream, sending `error` first if there is one.
 async fn close(mut connection: Box<dyn Connection>, error: Option<&StreamError>) {
     if let Some(error) = error {
         let condition = error.condition.as_str();

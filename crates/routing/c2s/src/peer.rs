@@ -4,31 +4,31 @@ use std::net::SocketAddr;
 
 use transport::TlsInfo;
 
-/// Address of a client, and the encryption of its connection.
+/// Describes where a client connects from and how its connection is encrypted.
 #[derive(Debug)]
 pub struct Peer {
-    /// The client's address, not that of a proxy.
+    /// Socket address of the client itself, even if it connects through a proxy.
     pub address: SocketAddr,
     /// Encryption between the client and this server.
     pub encryption: Encryption,
-    /// Origin of the client's web page, if the page connects to that origin. See [`router::ClientInfo::page_origin`].
+    /// Origin of the client's web page, for same-origin connections. See [`router::ClientInfo::page_origin`].
     pub page_origin: Option<Box<str>>,
 }
 
-/// Encryption of a connection.
+/// The transport security of a client connection.
 #[derive(Debug)]
 pub enum Encryption {
-    /// No encryption.
+    /// Plaintext.
     None,
     /// TLS between the client and this process.
     Tls(Box<TlsInfo>),
-    /// Nobody can read the connection on its way to this machine, but channel binding is not possible: TLS ends at a
-    /// trusted proxy, the client runs on this machine, or it uses several connections (BOSH).
+    /// The connection is considered secure but cannot support channel binding, because TLS terminates at a trusted
+    /// proxy, the client runs on this machine, or the session spans several connections (BOSH).
     Proxy,
 }
 
 impl Peer {
-    /// A client on a connection without encryption.
+    /// Creates a `Peer` for a plaintext connection.
     #[must_use]
     pub fn unencrypted(address: SocketAddr) -> Self {
         Self {

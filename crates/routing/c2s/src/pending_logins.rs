@@ -1,9 +1,11 @@
-//! Streams whose clients have not logged in. Anybody can open them, so they share one limit, whatever their connections
-//! are. When it is reached, new streams take the place of old ones: users can log in during an attack.
+//! Limits the number of unauthenticated streams.
 //!
-//! In a rush, the oldest streams are those whose turn has just come (`admission`). If new ones took their places, no login
-//! would ever finish. So streams that still wait for their first turn make room first, and waiting does not use up the
-//! protected time of a stream that gets its turn.
+//! Anyone can open a stream, so all transports share a single pool of slots. When the pool is full, new streams evict
+//! old ones, which lets legitimate users log in during an attack.
+//!
+//! In a login storm, the oldest streams are the ones that `admission` has just let through, and evicting them would
+//! prevent any login from finishing. Streams still queued for their first permit are therefore evicted first, and time
+//! spent in the queue does not count against an admitted stream's grace period.
 
 use std::{
     cmp::Reverse,
@@ -22,29 +24,30 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::client_network;
 
-/// Time for a login before the stream can lose its place, unless its address has many. Without it, nobody could log in
-/// while more users try than the server can handle: they would all end each other's streams.
+/// Time during which a new stream cannot be evicted, unless its IP address holds too many slots. Without it, clients of
+/// an overloaded node would keep evicting each other and no login would complete.
 const PROTECTED_TIME: Duration = Duration::from_secs(5);
-/// An address with more than this part of the limit has many streams: one in fifty.
+/// An IP address gets no grace period if it holds more slots than the limit divided by this value.
 const ADDRESS_SHARES: usize = 50;
 
 pub(crate) const PENDING: Limit = Limit {
     name: "c2s_pending_logins",
-    subject: "Client streams that have not logged in",
+    subject: "Unauthenticated client streams",
     unit: Unit::Count,
     bounds: &[("server", Bound::Property("c2s.max_pending_logins"))],
-    excess: "The IP address with the most loses one: a stream that waits for its first turn, or else the oldest.",
+    excess: "A stream from the IP address with the most streams is closed: one that is still waiting to be admitted, \
+         or else the oldest.",
 };
 
-/// The streams without a login.
+/// Tracks this node's unauthenticated streams.
 #[derive(Default)]
 pub(crate) struct PendingLogins(Mutex<Streams>);
 
 #[derive(Default)]
 struct Streams {
-    /// Streams of each address, by their numbers. The oldest has the lowest.
+    /// Streams by client network and sequence number, oldest first.
     by_client: HashMap<IpAddr, BTreeMap<u64, Stream>>,
-    /// Streams that wait for their first turn.
+    /// Streams queued for their first admission permit.
     unserved: BTreeSet<(IpAddr, u64)>,
     count: usize,
     last_number: u64,
@@ -56,8 +59,8 @@ struct Stream {
     evicted: CancellationToken,
 }
 
-/// The place of a stream among those without a login. Clones share it. It is free again when the client has logged in,
-/// or the last clone is dropped.
+/// A shared handle to an unauthenticated stream's slot. The slot is released when the client authenticates or the last
+/// clone is dropped.
 #[derive(Clone)]
 pub struct PendingLogin(Arc<Place>);
 
@@ -70,8 +73,9 @@ struct Place {
 }
 
 impl PendingLogins {
-    /// Gives a place to a new stream. If `limit` streams have one, a stream of the address with the most loses it.
-    /// Protected streams do not count for that. If there are no others, the new stream is evicted at once.
+    /// Allocates a slot for a new stream, evicting another stream if `limit` has been reached.
+    ///
+    /// If all existing streams are protected by their grace period, the new stream is evicted immediately instead.
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
         let (client, evicted) = (client_network(address), CancellationToken::new());
         let number = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
@@ -105,8 +109,8 @@ impl Streams {
         self.last_number
     }
 
-    /// Evicts a stream of the address with the most, except protected ones: the oldest that is unserved, or else the
-    /// oldest. Returns `false` if all are protected.
+    /// Evicts a stream from the unprotected IP address that holds the most slots: its oldest unserved stream, or else
+    /// its oldest. Returns `false` if all addresses are protected.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
         PENDING.count_refusal();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {
@@ -142,18 +146,18 @@ impl Streams {
 }
 
 impl PendingLogin {
-    /// Waits until the stream loses its place to another one, and has to end. Never ready after a login.
+    /// Waits until the stream is evicted and must close. Never completes once the client has authenticated.
     pub async fn evicted(&self) {
         self.0.evicted.cancelled().await;
     }
 
-    /// Whether the stream still has its place, because the client has not logged in yet.
+    /// Returns whether the stream is unauthenticated and still holds its slot.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.0.logins.0.lock().get_mut(self.0.client, self.0.number).is_some()
     }
 
-    /// Records that the stream waits for a turn.
+    /// Records that the stream is queued for an admission permit.
     pub(crate) fn begin_wait(&self) {
         let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
         if streams
@@ -164,7 +168,7 @@ impl PendingLogin {
         }
     }
 
-    /// Records that the stream has got its turn after this time.
+    /// Records that the stream was admitted, and extends its grace period by the time it spent queued.
     pub(crate) fn end_wait(&self, waited: Duration) {
         let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
         streams.unserved.remove(&(client, number));
@@ -174,8 +178,8 @@ impl PendingLogin {
         }
     }
 
-    /// Whether the client has bound a resource, or resumed a stream. The number of these streams is limited for each
-    /// account.
+    /// Returns whether the client has bound a resource or resumed a stream, after which the per-account session limit
+    /// applies.
     #[must_use]
     pub fn is_bound(&self) -> bool {
         self.0.is_bound.load(Ordering::Acquire)
@@ -185,7 +189,7 @@ impl PendingLogin {
         self.0.is_bound.store(true, Ordering::Release);
     }
 
-    /// Frees the place, because the client has logged in.
+    /// Releases the slot after successful authentication.
     pub(crate) fn finish(&self) {
         self.0.release();
     }
@@ -211,7 +215,7 @@ mod tests {
         [192, 0, 2, last].into()
     }
 
-    /// The streams that still have their places.
+    /// Returns whether each login still holds its slot.
     fn pending(logins: &[PendingLogin]) -> Vec<bool> {
         logins.iter().map(PendingLogin::is_pending).collect()
     }
@@ -227,12 +231,12 @@ mod tests {
         assert!(new.is_pending());
 
         new.finish();
-        assert!(!new.is_pending(), "the client has logged in");
+        assert!(!new.is_pending(), "authentication should release the slot");
         let next = add(3);
         assert_eq!(
             pending(&streams),
             [true, false, true, true, true],
-            "there was a free place"
+            "a slot was free, so no stream should be evicted"
         );
         drop((streams, next));
         assert_eq!(logins.0.lock().count, 0);
@@ -250,16 +254,16 @@ mod tests {
         assert!(users.iter().all(PendingLogin::is_pending));
 
         tokio::time::advance(PROTECTED_TIME).await;
-        // The address with the most has only new streams, and these protect no others.
+        // The busiest address is still in its grace period, which must not shield the other addresses.
         let newer = [100, 100, 101].map(add);
         assert_eq!(pending(&newer), [true; 3]);
-        assert_eq!(pending(&users)[..4], [false, false, false, true], "they had their time");
+        assert_eq!(pending(&users)[..4], [false, false, false, true], "grace period has expired");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_login_whose_turn_has_come_outlasts_a_rush() {
         const LIMIT: usize = 100;
-        // All behind one load balancer, or each with an address of its own.
+        // Clients either share a load balancer's IP address or each have their own.
         for addresses in [1, u8::MAX] {
             let logins = Arc::new(PendingLogins::default());
             let arrive = |number| {

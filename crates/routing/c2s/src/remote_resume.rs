@@ -1,5 +1,8 @@
-//! Resumption of streams on another node of the cluster (XEP-0198 §5): the requests between the two nodes. The router
-//! moves the sessions.
+//! Cross-node stream resumption (XEP-0198 §5).
+//!
+//! The node that receives `<resume/>` sends a `ResumeRequest` to the stream's owner, which detaches the stream and
+//! replies with its counters. The owner gives up the stream before replying, so at most one node serves it at a time.
+//! The router transfers the session itself.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,13 +23,14 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Timeout for the task that has the stream to release it. The resumption fails if it expires. Together with
-/// [`COMMIT_TIMEOUT`] and the router's log flush, it must be shorter than the other node's request timeout.
+/// Time allowed for the owning task to release the stream before resumption fails.
+///
+/// The sum of this, [`COMMIT_TIMEOUT`] and the router's log flush must stay below the peer's request timeout.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for commits in progress. If it expires, the client resends the affected stanzas.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Request for a stream. The client has authenticated as this account.
+/// Asks a peer to hand over a stream to a client that has authenticated as `account`.
 #[derive(Serialize, Deserialize)]
 struct ResumeRequest<'a> {
     id: &'a str,
@@ -36,18 +40,21 @@ struct ResumeRequest<'a> {
     h: u32,
 }
 
-/// Reason why the other node keeps a stream.
+/// The reason a peer declined to hand over a stream.
 #[derive(Serialize, Deserialize)]
 enum Refusal {
+    /// The client acked more stanzas than were sent.
     TooHigh { h: u32, sent: u32 },
+    /// The stream has already ended, after handling `h` of the client's stanzas.
     Ended { h: u32 },
 }
 
-/// State of a moving stream, without its session and its undelivered stanzas.
+/// The counters of a transferred stream. Its session and undelivered stanzas are sent separately.
 #[derive(Serialize, Deserialize)]
 struct State {
+    /// Number of stanzas that the client has acked.
     acked: u32,
-    /// Number of handled stanzas of the client.
+    /// Number of stanzas from the client that have been handled.
     received: u32,
 }
 
@@ -64,7 +71,7 @@ impl From<TransferError> for ResumeError {
     }
 }
 
-/// Takes over a stream from another node.
+/// Resumes a stream that is owned by another node.
 pub(crate) async fn take_over(
     server: &Arc<Server>,
     account: &Arc<Account>,
@@ -80,7 +87,7 @@ pub(crate) async fn take_over(
     });
     let streams = server.streams.clone();
     let (server, account, id) = (server.clone(), account.clone(), id.to_owned());
-    // In a task of its own: the login may be cancelled at any time, but a transfer must be finished.
+    // Spawn a task, because the transfer must run to completion even if the login is canceled.
     let taking_over = streams.spawn(async move {
         let (session, state) = server
             .router
@@ -94,12 +101,12 @@ pub(crate) async fn take_over(
         .unwrap_or_else(|_| Err(ResumeError::Failed(not_found(None))))
 }
 
-/// Creates the stream with its state from the other node. Stanzas that the client has not received follow through its
+/// Rebuilds a stream from the state that a peer sent. Undelivered stanzas arrive separately through the session's
 /// inbox.
 async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &str) -> Result<Resumed, ResumeError> {
     let mut bound = BoundStream::new(server, session);
     let Ok(state) = postcard::from_bytes::<State>(state) else {
-        tracing::warn!(target: "c2s", "could not parse the state of another node's stream");
+        tracing::warn!(target: "c2s", "failed to decode stream state from peer");
         end(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
@@ -130,7 +137,7 @@ impl Streams for Server {
     }
 }
 
-/// Releases a stream of this node to another.
+/// Detaches a local stream so that the requesting peer can resume it.
 async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
     let Ok(account) = request.account.parse::<Jid>() else {
         return DetachResult::Unknown;
@@ -167,7 +174,7 @@ fn pack(bound: BoundStream, acked: u32, received: u32) -> DetachedStream {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("a vector accepts all writes")
+    postcard::to_allocvec(value).expect("serializing to a Vec cannot fail")
 }
 
 #[cfg(test)]

@@ -1,5 +1,10 @@
-//! Resumption of streams (XEP-0198 §5): sessions that wait for their client, and the move of a stream to another
-//! connection.
+//! Stream resumption (XEP-0198 §5).
+//!
+//! Exactly one task owns a `BoundStream` at any time, whether or not it has a connection. Ownership moves as follows:
+//!
+//! 1. The new connection looks up the stream's ID, posts a `ResumeRequest` and wakes the owner through the inbox.
+//! 2. The owner replies with the `BoundStream`.
+//! 3. The new connection reconciles the counters with the client and resends all unacked stanzas.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -25,12 +30,12 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Timeout for the task that has the stream to release it, and again for commits in progress.
+/// Timeout that applies first to the owning task releasing the stream, and then to commits in progress.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of ended streams that are remembered, so that their clients learn how many stanzas were handled.
+/// Number of ended streams to retain, so that a failed resumption can still report the handled count.
 const ENDED_MAX: usize = 1000;
 
-/// Streams that can be resumed, by id, and the latest ended ones.
+/// Registry of resumable streams by ID, and of recently ended streams.
 #[derive(Default)]
 pub(crate) struct Resumptions {
     streams: Mutex<HashMap<String, Arc<Resumption>>>,
@@ -45,44 +50,44 @@ struct EndedStream {
     handled: u32,
 }
 
-/// A stream that can be resumed.
+/// Handle through which a new connection can claim a resumable stream.
 pub(crate) struct Resumption {
-    /// 128 random bits, known to the client only.
+    /// 128 random bits, disclosed only to the client.
     pub(crate) id: String,
     pub(crate) session: Arc<Session>,
     resume_request: Mutex<Option<ResumeRequest>>,
 }
 
-/// The request of a new connection for a stream that another task has.
+/// A new connection's request for a stream that another task owns.
 pub(crate) struct ResumeRequest(oneshot::Sender<BoundStream>);
 
 impl ResumeRequest {
-    /// Passes the stream on.
+    /// Hands the stream over to the requester.
     pub(crate) fn send(self, bound: BoundStream) {
-        // If the claiming connection is gone, this drops the stream, which then waits for its client again.
+        // If the requester is gone, the stream is dropped and goes back to awaiting resumption.
         let _ = self.0.send(bound);
     }
 
-    /// Whether the claiming connection still waits for the stream.
+    /// Returns whether the requester is still waiting for the stream.
     fn is_waiting(&self) -> bool {
         !self.0.is_closed()
     }
 }
 
 impl Resumption {
-    /// Takes the request, if there is one.
+    /// Takes the pending request, unless the requester has given up.
     pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
         self.resume_request.lock().take().filter(ResumeRequest::is_waiting)
     }
 }
 
 impl Resumptions {
-    /// Makes a stream resumable, with a new id.
+    /// Registers a resumable stream under a new ID.
     pub(crate) fn open(&self, session: &Arc<Session>) -> Arc<Resumption> {
         self.insert(random_id(), session)
     }
 
-    /// Makes a stream resumable, with an id that its client knows already.
+    /// Registers a resumable stream under the given ID.
     pub(crate) fn insert(&self, id: String, session: &Arc<Session>) -> Arc<Resumption> {
         let resumption = Arc::new(Resumption {
             id,
@@ -93,7 +98,7 @@ impl Resumptions {
         resumption
     }
 
-    /// Removes a stream that has ended, and remembers how many stanzas were handled, if that is known.
+    /// Unregisters an ended stream and records its final handled count, if known.
     pub(crate) fn forget(&self, management: &StreamManagement) {
         let Some(resumption) = &management.resumption else {
             return;
@@ -113,17 +118,16 @@ impl Resumptions {
         ended.push_front(stream);
     }
 
-    /// Removes a stream that continues on another node.
+    /// Unregisters a stream without recording it as ended, as when it moves to another node.
     pub(crate) fn remove(&self, resumption: &Resumption) {
         self.streams.lock().remove(&resumption.id);
     }
 
-    /// Whether this node has a stream with this id.
     pub(crate) fn contains(&self, id: &str) -> bool {
         self.streams.lock().contains_key(id)
     }
 
-    /// Returns the stream with this id if it belongs to the account.
+    /// Returns the stream with this ID if it belongs to `account`.
     pub(crate) fn find(&self, id: &str, account: &Jid, account_id: AccountId) -> Option<Arc<Resumption>> {
         let is_owner = |found: &Resumption| {
             let owner = &found.session.account;
@@ -133,7 +137,7 @@ impl Resumptions {
         streams.get(id).filter(|found| is_owner(found)).cloned()
     }
 
-    /// Returns the number of handled stanzas of an ended stream of this account.
+    /// Returns the final handled count for a recently ended stream that belonged to `account`.
     pub(crate) fn handled(&self, id: &str, account: &Jid) -> Option<u32> {
         let ended = self.ended.lock();
         let found = ended.iter().find(|ended| ended.id == id && ended.account == *account);
@@ -141,10 +145,10 @@ impl Resumptions {
     }
 }
 
-/// Keeps a stream without a connection until its client resumes it. If that does not happen in time, ends the session.
+/// Holds a disconnected stream until its client resumes it, or ends the session if the resumption window expires.
 pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
     if bound.is_resumable() && server.can_resume() {
-        // From the log, another client of the account can get them at once.
+        // Persist undelivered messages so that the account's other clients can receive them immediately.
         let session = bound.session.clone();
         for delivery in bound.undelivered_mut() {
             server
@@ -155,8 +159,8 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
         }
         bound.keep_due(server.settings().held_presences);
         server.router.on_disconnected(&session);
-        if let Some(owner) = server.myself.upgrade().filter(|_| session.can_sleep()) {
-            // In a task of its own: this one is larger, and counts as a connection.
+        if session.can_sleep() && let Some(owner) = server.myself.upgrade() {
+            // Move to a new task, because the current one uses more memory and holds a connection permit.
             server.streams.spawn(sleep::keep(owner, bound));
             return;
         }
@@ -168,9 +172,9 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
     }
 }
 
-/// Collects stanzas for a client without a connection, until the client resumes the stream. More than it may leave
-/// unacknowledged stays in the inbox. Returns `None` if the stream cannot be resumed, after the timeout, or if the
-/// session was closed.
+/// Waits for a resume request, buffering incoming stanzas up to the unacked limit and leaving the rest in the inbox.
+///
+/// Returns `None` if the stream is not resumable, the timeout expires or the session is closed.
 async fn wait(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest> {
     if !bound.is_resumable() || !server.can_resume() {
         return None;
@@ -204,20 +208,19 @@ async fn wait(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest>
     tokio::time::timeout(timeout, requested).await.ok().flatten()
 }
 
-/// A resumed stream, and the reply to the client.
+/// A resumed stream and the `<resumed/>` element to send to its client.
 pub(crate) struct Resumed {
     pub(crate) bound: BoundStream,
     pub(crate) reply: Element,
 }
 
-/// Reason why a stream was not resumed.
 pub(crate) enum ResumeError {
-    /// The stream is unknown, belongs to another account or was not released in time. The client gets this `<failed/>`
-    /// and can bind a resource.
+    /// The stream is unknown, belongs to another account or was not released in time. The client receives this
+    /// `<failed/>` element and may bind a resource instead.
     Failed(Element),
-    /// Like `Failed`, but the session with this resource still sleeps. The client's next session replaces it.
+    /// Like `Failed`, but the session bound to `resource` is still hibernating. The client's next session replaces it.
     Asleep { failed: Element, resource: String },
-    /// An error that ends the client's connection, such as an acknowledgement of stanzas that were never sent.
+    /// A fatal error, such as an ack for stanzas that were never sent.
     Stream(StreamError),
 }
 
@@ -227,8 +230,9 @@ impl From<HandledCountTooHigh> for ResumeError {
     }
 }
 
-/// Takes over the stream that `<resume/>` names, from another connection or another node. If this is cancelled, the
-/// stream waits for its client again.
+/// Claims the stream identified by `<resume/>` from another connection or node.
+///
+/// This function is cancel-safe: if it is dropped, the stream goes back to awaiting resumption.
 pub(crate) async fn take_over(
     server: &Arc<Server>,
     account: &Arc<Account>,
@@ -241,7 +245,8 @@ pub(crate) async fn take_over(
         other => other?,
     };
     resumed.bound.session.set_resumed_by(&client);
-    // A change after this finds the session in the directory of this node, and closes it.
+    // This check cannot race with an account change: a later change finds the session in this node's directory and
+    // closes it.
     match server
         .router
         .access()
@@ -257,15 +262,15 @@ pub(crate) async fn take_over(
             Err(ResumeError::Stream(outdated_login()))
         }
         Err(error) => {
-            tracing::warn!(target: "c2s", %error, "could not check a login before the resumption of its stream");
-            let text = "the server's database does not answer; try again later";
+            tracing::warn!(target: "c2s", %error, "failed to revalidate login before resuming stream");
+            let text = "the server's database is unavailable; try again later";
             let error = StreamError::with_text(StreamCondition::InternalServerError, text);
             Err(ResumeError::Stream(error))
         }
     }
 }
 
-/// The error for a stream that was not resumed. Its session may still sleep, on any node or in the database.
+/// Refines a resumption failure by checking whether the session is still hibernating, on any node or in the database.
 async fn explain(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
     let h = request.get("h").and_then(|h| h.parse().ok());
     let ended = match request.get("previd").zip(h) {
@@ -287,9 +292,9 @@ async fn explain(server: &Server, account: &Account, request: &Element, failed: 
     }
 }
 
-/// Error for a client whose account was changed after its login.
+/// Returns the stream error for a client whose account has changed since it authenticated.
 pub(crate) fn outdated_login() -> StreamError {
-    let text = "the account has changed since the login; log in again";
+    let text = "the account has changed since you logged in; log in again";
     StreamError::with_text(StreamCondition::NotAuthorized, text)
 }
 
@@ -302,7 +307,7 @@ async fn take_requested(
     let unknown = || ResumeError::Failed(not_found(None));
     let h: u32 = request.get("h").and_then(|h| h.parse().ok()).ok_or_else(unknown)?;
     let id = request.get("previd").ok_or_else(unknown)?;
-    // The streams of a fenced node stand still. After too long a wait, the client tries again here or on another node.
+    // Streams are paused while the node is fenced. If that takes too long, the client retries here or on another node.
     server.router.until_active().await;
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
         return match server.resumptions.handled(id, &account.jid) {
@@ -328,14 +333,15 @@ async fn take_requested(
     }
 }
 
-/// Ends a session in a task of its own, because the caller may be cancelled.
+/// Ends a session in a separate task, so that teardown completes even if the caller is canceled.
 async fn end_uncancelled(server: &Arc<Server>, bound: BoundStream) {
     let ending = server.clone();
     let ended = server.streams.spawn(async move { end(&ending, bound).await });
     let _ = ended.await;
 }
 
-/// Gets a stream from the task that has it.
+/// Requests a stream from the task that owns it. Returns `None` if another request is pending or the stream is not
+/// released in time.
 pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -> Option<BoundStream> {
     let (sender, receiver) = oneshot::channel();
     {
@@ -349,8 +355,10 @@ pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -
     tokio::time::timeout(timeout, receiver).await.ok()?.ok()
 }
 
-/// Synchronizes the counters with a client that has received `h` stanzas. Returns the number of its own stanzas that
-/// are handled, after a wait for commits in progress. The client sends the others again.
+/// Reconciles the counters with a client that has received `h` stanzas.
+///
+/// Waits up to `timeout` for commits in progress, then returns how many of the client's stanzas have been handled. The
+/// client resends the rest.
 pub(crate) async fn synchronize(
     server: &Server,
     bound: &mut BoundStream,
@@ -377,26 +385,27 @@ pub(crate) async fn synchronize(
     });
     let rows: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
     server.acknowledge(session, rows);
+
     let unacked = outbox.take();
-    // XEP-0352 §5: after the resumption the client is active, so it gets all stanzas that were held back.
+    // XEP-0352 §5: a resumed client is active, so release all held stanzas.
     let held = client_state.activate();
-    // Those from before `<enable/>` come first. The client does not count them, and may not have received them.
+    // Stanzas sent before `<enable/>` go first. The client has not counted them and may never have received them.
     for mut delivery in unwritten.drain(..).chain(unacked).chain(held) {
         if server.discard_if_blocked(session, &delivery) {
             continue;
         }
-        // XEP-0198 §5: a stanza that is sent again has its original time.
+        // XEP-0198 §5: a resent stanza carries its original timestamp.
         delivery.add_delay(server.router.storage().clock());
         outbox.push(delivery);
     }
-    // After a timeout the client repeats stanzas, and their recipients may see duplicates.
+    // On timeout, the client resends the uncommitted stanzas, so recipients may see duplicates.
     let _ = tokio::time::timeout(timeout, session.pending_acks.all_settled()).await;
     let handled = session.pending_acks.rewind(outbox.received());
     outbox.resume(handled);
     Ok(handled)
 }
 
-/// Stanzas to send again after `<resumed/>`.
+/// Returns the stanzas to resend after `<resumed/>`.
 pub(crate) fn unacked(bound: &BoundStream) -> impl Iterator<Item = &Delivery> {
     bound
         .management

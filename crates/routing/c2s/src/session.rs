@@ -1,13 +1,15 @@
-//! The task of a bound stream. It reacts to the connection, the inbox and the timers.
+//! The event loop of a bound stream, driven by the connection, the inbox and timers.
 //!
-//! Whatever a client does, its session has a limited size:
+//! Every buffer has a size limit, so a session's memory is bounded no matter how the client behaves:
 //!
-//! | what waits | limit in bytes |
+//! | Buffer | Limited by |
 //! |---|---|
-//! | stanzas for the client | [`router::INBOX_BYTES_MAX`]; the client's own answers: `answers` |
-//! | stanzas that the client has not acknowledged | `unacked_bytes` of the settings; after a resumption the same again as output |
-//! | presences for an inactive client | `client_state` |
-//! | stanzas of the client | `postponed`; those that wait for the database: `slow_stanzas` of the router |
+//! | Stanzas queued for the client | [`router::INBOX_BYTES_MAX`] |
+//! | Responses to the client's own stanzas | the `responses` module |
+//! | Unacked stanzas | `Settings::unacked_bytes`, plus as much output again after resumption |
+//! | Presence held for an inactive client | the `client_state` module |
+//! | Unprocessed stanzas from the client | the `postponed` module |
+//! | Stanzas waiting for the database | the router's `slow_stanzas` module |
 
 mod answers;
 mod incoming;
@@ -38,30 +40,30 @@ use postponed::{PostponedFrames, can_be_postponed};
 
 pub(crate) const BYTES: Limit = Limit {
     name: "c2s_bytes",
-    subject: "Data of a client each second",
+    subject: "Data received from a client per second",
     unit: Unit::Bytes,
     bounds: &[("connection", Bound::Property("c2s.bytes_per_second"))],
-    excess: "The server reads more slowly. A new connection of the account gets no new burst.",
+    excess: "Reads are throttled. Reconnecting does not reset the account's burst allowance.",
 };
 
-/// Reason why a stream leaves its connection.
+/// The reason a stream is detached from its connection.
 enum Disconnect {
-    /// The client closed the stream, or this server did with an error.
+    /// The client closed the stream, or the server closed it with an error.
     Closed(Option<StreamError>),
-    /// The client has exceeded a limit for its stanzas. It gets this error, and may resume the stream.
+    /// The client exceeded a stanza limit. It receives this error but may resume the stream.
     LimitExceeded(StreamError),
     /// The connection was lost.
     Lost,
-    /// The client resumes the stream on another connection.
+    /// The client is resuming the stream on another connection.
     ResumeRequested(ResumeRequest),
-    /// The node was fenced for too long. Nothing may be written any more.
+    /// The node was fenced for too long and must not write anything further.
     Fenced,
 }
 
 /// Event that wakes the task.
 #[expect(
     clippy::large_enum_variant,
-    reason = "it is on the stack for a moment; a box would be an allocation for each stanza"
+    reason = "short-lived stack value; boxing would allocate for every stanza"
 )]
 enum Event {
     Frame(Frame),
@@ -72,10 +74,10 @@ enum Event {
     Fenced,
 }
 
-/// Serves a bound stream until its session ends or continues elsewhere.
+/// Serves a bound stream until its session ends or is resumed elsewhere.
 ///
-/// A session spends almost all of its life in [`ConnectedStream::serve`], so the task's future has room for that only.
-/// The end is on the heap.
+/// A session spends almost all of its life in [`ConnectedStream::serve`], so the teardown future is boxed to keep it
+/// from inflating the task's size.
 pub(crate) async fn run(server: Arc<Server>, bound: BoundStream, connection: Box<dyn Connection>) {
     let mut stream = Box::new(ConnectedStream::new(server, bound, connection));
     let reason = stream.serve().await;
@@ -85,7 +87,7 @@ pub(crate) async fn run(server: Arc<Server>, bound: BoundStream, connection: Box
 /// Closes the connection, then ends the session or waits for the client to resume the stream.
 async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
     let account = &stream.bound.session.account;
-    // Before the client can go on with another connection.
+    // Save the rate limiter state first, before the client has a chance to reconnect.
     if !account.is_anonymous {
         let rates = &stream.server.account_rates;
         rates.merge(
@@ -106,7 +108,7 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
             tokio::join!(sleep::end_with_server(&server, bound), close(connection, Some(&error)));
         }
         Disconnect::Closed(error) => {
-            // The end comes first: once the client sees the closed stream, it can no longer resume it.
+            // Poll `end` first, so that the stream is no longer resumable by the time the client sees it close.
             tokio::join!(end(&server, bound), close(connection, error.as_ref()));
         }
         Disconnect::LimitExceeded(error) => {
@@ -118,7 +120,7 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
         }
         Disconnect::ResumeRequested(resume_request) => {
             resume_request.send(bound);
-            let error = StreamError::with_text(StreamCondition::Conflict, "another connection has resumed the stream");
+            let error = StreamError::with_text(StreamCondition::Conflict, "the stream was resumed on another connection");
             close(connection, Some(&error)).await;
         }
         Disconnect::Lost => {
@@ -137,7 +139,7 @@ struct ConnectedStream {
     timers: StreamTimers,
     answers: WaitingAnswers,
     postponed: PostponedFrames,
-    /// Time at which the stream got this connection.
+    /// Time at which the stream was attached to this connection.
     connected_at: Timestamp,
 }
 
@@ -162,11 +164,11 @@ impl ConnectedStream {
     }
 
     async fn serve(&mut self) -> Disconnect {
-        // A resumed stream has sent stanzas again for which its device is about to be woken.
+        // Stanzas resent on resumption will trigger a push notification unless they are acked promptly.
         if self.bound.session.has_unconfirmed() {
             self.request_ack();
         }
-        // The shutdown may have begun before this session was in the directory.
+        // Shutdown may have started before this session was added to the directory.
         let mut outcome = self.check_shutdown();
         loop {
             match outcome {
@@ -198,7 +200,7 @@ impl ConnectedStream {
                 }
                 Event::Timer(event) => self.handle_timer(event),
                 Event::ConnectionFailed(ConnectionError::Lost(error)) => {
-                    tracing::debug!(target: "c2s", %error, "a connection was lost");
+                    tracing::debug!(target: "c2s", %error, "connection lost");
                     return Disconnect::Lost;
                 }
                 Event::ConnectionFailed(ConnectionError::Stream(error))
@@ -211,16 +213,18 @@ impl ConnectedStream {
         }
     }
 
-    /// Looks for parsed frames first, then into the inbox, then at the socket. It writes only when there is nothing
-    /// else to do, so that many stanzas leave in one write.
+    /// Polls already parsed frames, the inbox and the socket, in that order. Output is flushed only when none of them
+    /// is ready, which batches many stanzas into one write.
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         loop {
-            // Checked before each stanza: the node may be fenced between two of them.
+            // Check before every stanza, since the node can be fenced at any point.
             if !self.server.router.is_active() {
                 return Poll::Ready(Event::Fenced);
             }
+
             let was_congested = self.connection.is_congested();
-            // A client that does not read or has caused too much work waits, even with stanzas that were read already.
+            // Stop processing input, even if it is already buffered, while the client is not reading or is rate
+            // limited.
             let may_read = !was_congested && self.timers.may_read();
             let are_too_many = self.answers.are_too_many() || self.bound.session.has_too_many_stanzas();
             let must_wait = are_too_many && !self.postponed.has_end();
@@ -251,7 +255,7 @@ impl ConnectedStream {
                     Poll::Pending => {}
                 }
             }
-            // Checked before each write.
+            // A fenced node must not write, so check again before flushing.
             if !self.server.router.is_active() {
                 return Poll::Ready(Event::Fenced);
             }
@@ -268,6 +272,7 @@ impl ConnectedStream {
             if was_congested && !self.connection.is_congested() {
                 continue;
             }
+
             let needs_ack_request = self.outbox().is_some_and(Outbox::needs_request);
             return self
                 .timers
@@ -276,7 +281,7 @@ impl ConnectedStream {
         }
     }
 
-    /// The next frame that was read already.
+    /// Returns the next buffered frame without reading from the socket.
     fn next_frame(&mut self) -> Option<Event> {
         let frame = self.postponed.pop().or_else(|| self.connection.next_parsed())?;
         self.timers.record_frame(&*self.connection);
@@ -286,7 +291,7 @@ impl ConnectedStream {
         })
     }
 
-    /// The next element that cannot be postponed, such as an acknowledgement. The frames before it are postponed.
+    /// Scans ahead for an element that cannot wait, such as an ack, postponing the frames that precede it.
     fn next_urgent_element(&mut self) -> Option<Event> {
         while self.may_postpone() {
             match self.connection.next_parsed()? {
@@ -302,15 +307,16 @@ impl ConnectedStream {
         None
     }
 
-    /// Whether the client may send an acknowledgement that is worth reading on for.
+    /// Returns whether to keep reading ahead in search of an ack.
     fn may_postpone(&self) -> bool {
         self.bound.management.is_some() && !self.postponed.is_full()
     }
 
-    /// A client that owes too many acknowledgements or does not read gets no more stanzas. It can still be closed.
+    /// Polls the inbox. While the client is behind on reading or acking, only signals such as a close request are
+    /// returned.
     fn poll_inbox(&mut self, cx: &mut Context<'_>, is_congested: bool) -> Poll<InboxEvent> {
         let is_blocked = is_congested || self.is_outbox_full();
-        // It has to fall asleep before its inbox is full.
+        // A push-enabled device that has stopped acking must hibernate before its inbox fills up.
         let is_silent_phone = is_blocked && self.is_outbox_full() && self.bound.session.can_sleep();
         let inbox = &self.bound.session.inbox;
         self.timers
@@ -330,18 +336,18 @@ impl ConnectedStream {
                 return Ok(Some(Disconnect::Lost));
             }
             TimerEvent::OverflowTimeout if self.bound.session.can_sleep() => return Ok(Some(Disconnect::Lost)),
-            TimerEvent::PingTimeout => return Err(timed_out("no answer to a ping")),
-            TimerEvent::WriteTimeout => return Err(timed_out("what was sent is not read")),
+            TimerEvent::PingTimeout => return Err(timed_out("ping timed out")),
+            TimerEvent::WriteTimeout => return Err(timed_out("write timed out; the client is not reading")),
             TimerEvent::OverflowTimeout => return Err(slow_reader()),
             TimerEvent::ElementTimeout => {
-                let error = timed_out("a stanza was begun and not ended");
+                let error = timed_out("timed out waiting for the rest of a stanza");
                 return Ok(Some(Disconnect::LimitExceeded(error)));
             }
         }
         Ok(None)
     }
 
-    /// Pings a silent client: with an `<r/>` if stream management is on, otherwise with XEP-0199.
+    /// Pings an idle client, using `<r/>` if stream management is enabled and XEP-0199 otherwise.
     fn ping(&mut self) {
         if self.bound.management.is_some() {
             return self.request_ack();
@@ -363,7 +369,7 @@ impl ConnectedStream {
         self.bound.management.as_ref().map(|management| &management.outbox)
     }
 
-    /// Whether the client must acknowledge stanzas before it gets more.
+    /// Returns whether the client must ack some stanzas before more are sent.
     fn is_outbox_full(&self) -> bool {
         let settings = &self.settings;
         self.outbox()

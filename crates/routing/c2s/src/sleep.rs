@@ -1,5 +1,7 @@
-//! Streams of devices with push that have lost their connection. Their sessions hibernate for days. This
-//! module keeps the stream as long as its client can resume it.
+//! Stream state for hibernating sessions.
+//!
+//! When a push-enabled device loses its connection, its session can hibernate for days. This module holds the stream
+//! for as long as it remains resumable.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,10 +13,10 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Timeout for commits in progress. After them the number of handled stanzas is final.
+/// Time to wait for commits in progress, which must settle before the handled count is final.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Keeps a stream until its client resumes it, its session gives up resumption, or the time is over.
+/// Holds a stream until the client resumes it, the session gives up on resumption or hibernation expires.
 pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
     let Some(mut sleeper) = Box::pin(fall_asleep(&server, &mut bound)).await else {
         return Box::pin(end(&server, bound)).await;
@@ -38,14 +40,15 @@ pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
 
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);
-        // A client that waits for the stream logs in anew.
+        // Fail any pending resume request, so that its client starts a new session.
         drop(management.take_resume_request());
     }
     let (_, unacked) = bound.into_parts();
     tokio::spawn(sleeper.run(unacked));
 }
 
-/// Ends a session that the stop of the server has disconnected. If its device has push, it goes on from its record.
+/// Ends a session that was disconnected by shutdown. If the device has push enabled, the session lives on in the
+/// database.
 pub(crate) async fn end_with_server(server: &Server, mut bound: BoundStream) {
     if server.stopping.is_cancelled()
         && bound.session.can_sleep()
@@ -56,7 +59,8 @@ pub(crate) async fn end_with_server(server: &Server, mut bound: BoundStream) {
     end(server, bound).await;
 }
 
-/// Tells the router what the client of a stream may have got. Returns `None` without stream management.
+/// Starts hibernation, reporting to the router which stanzas the client may have received. Returns `None` if stream
+/// management is disabled.
 async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn HibernatedSession>> {
     let held = bound.client_state.take();
     bound.keep_all(held);

@@ -1,4 +1,4 @@
-//! XEP-0198: Stream Management of client streams. The counters are in `stream`, resumption is in `resume`.
+//! Stream Management (XEP-0198) for clients. See the `stream` crate for the counters and `resume` for resumption.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     resume::{ResumeRequest, Resumption},
 };
 
-/// Stream management of one stream.
+/// Per-stream ack and resumption state.
 pub(crate) struct StreamManagement {
     pub(crate) outbox: Outbox<Delivery>,
     /// Present if the client may resume the stream.
@@ -27,7 +27,7 @@ impl StreamManagement {
         let settings = server.settings();
         let secs = settings.resume_secs;
         let wants_resumption = matches!(request.get("resume"), Some("true" | "1"));
-        // A guest gets another address at each login, so nobody could resume its stream.
+        // A guest is assigned a new JID at every login, so it could never resume its stream.
         let can_resume = secs > 0 && !session.account.is_anonymous;
         let resumption = (wants_resumption && can_resume).then(|| server.resumptions.open(session));
         let mut reply = Element::new("enabled", ns::STREAM_MANAGEMENT);
@@ -50,17 +50,16 @@ impl StreamManagement {
         (Self { outbox, resumption }, reply)
     }
 
-    /// Whether the client may resume the stream.
     pub(crate) fn is_resumable(&self) -> bool {
         self.resumption.is_some()
     }
 
-    /// Takes the request of another connection that resumes this stream.
+    /// Takes a pending request from another connection to resume this stream.
     pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
         self.resumption.as_ref()?.take_resume_request()
     }
 
-    /// Answers `<r/>` with the number of stanzas that are handled and stored. Other stanzas are acknowledged later.
+    /// Responds to `<r/>` with the number of stanzas that have been handled and committed. The rest are acked later.
     pub(crate) fn send_ack(&mut self, session: &Session, connection: &mut dyn Connection) {
         let handled = session.pending_acks.count_for_answer(self.outbox.received());
         self.outbox.send_ack(connection, handled);

@@ -1,4 +1,7 @@
-//! Claims the domain of a component for its connection. An earlier connection keeps the domain, unless it is dead.
+//! Cluster-wide ownership of component domains.
+//!
+//! At most one connection holds the claim on a domain. A new connection replaces an existing one only if the existing
+//! one fails to respond to a ping.
 
 use std::time::Duration;
 
@@ -9,9 +12,8 @@ use tokio::time::sleep;
 
 use crate::Server;
 
-/// Maximum number of attempts to claim a domain while its former connection ends.
+/// Maximum number of attempts to claim a domain while its previous connection shuts down.
 const ATTEMPTS: usize = 50;
-/// Delay between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Server {
@@ -25,16 +27,16 @@ impl Server {
                 Ok(Placed::AlreadyHere) => None,
                 Ok(Placed::There(node)) => Some(node.0),
                 Err(error) => {
-                    tracing::warn!(target: "component", domain, ?error, "could not claim the domain of a component");
+                    tracing::warn!(target: "component", domain, ?error, "failed to claim component domain");
                     break;
                 }
             };
             if !is_earlier_dead {
                 if self.answers(domain).await {
-                    let text = "this component is connected already";
+                    let text = "this component is already connected";
                     return Err(StreamError::with_text(StreamCondition::Conflict, text));
                 }
-                tracing::info!(target: "component", domain, "a component replaces a connection that does not answer");
+                tracing::info!(target: "component", domain, "replacing unresponsive component connection");
                 is_earlier_dead = true;
             }
             match node {
@@ -43,11 +45,11 @@ impl Server {
             }
             sleep(RETRY_INTERVAL).await;
         }
-        let text = "the domain is not free yet; try again";
+        let text = "the domain is still in use; try again";
         Err(StreamError::with_text(StreamCondition::ResourceConstraint, text))
     }
 
-    /// Claims a domain again after this node has joined or left a cluster.
+    /// Reclaims a domain after this node has joined or left a cluster.
     pub(crate) async fn renew(&self, claim: Claim, domain: &str) -> Result<Claim, StreamError> {
         self.router.until_active().await;
         if claim.is_valid() {
@@ -58,12 +60,12 @@ impl Server {
             Ok(Placed::Here(claim)) => Ok(claim),
             _ => Err(StreamError::with_text(
                 StreamCondition::Conflict,
-                "this component is connected to another server of the cluster",
+                "this component is connected to another cluster node",
             )),
         }
     }
 
-    /// Whether a component answers a ping, on whatever node it is connected.
+    /// Returns whether the component responds to a ping, regardless of which node it is connected to.
     async fn answers(&self, domain: &str) -> bool {
         let host = self.router.hosts().list().into_iter().next();
         let (Some(Ok(from)), Ok(to)) = (host.map(|host| host.parse::<Jid>()), domain.parse::<Jid>()) else {
@@ -77,7 +79,7 @@ impl Server {
         match self.router.request(ping, limit).await {
             Ok(_) | Err(RequestError::TooMany) => true,
             Err(RequestError::Timeout) => false,
-            // This server answers so for a component that is not connected.
+            // We generate `remote-server-timeout` ourselves when the component is disconnected.
             Err(RequestError::Refused(error)) => error.condition != Condition::RemoteServerTimeout,
         }
     }

@@ -1,4 +1,4 @@
-//! The stream of a component that has proved its secret.
+//! The stream of an authenticated component.
 
 use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -18,21 +18,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Privileges, Server, negotiation::shutting_down, privileged::Privileged};
 
-/// Limits for the stanzas that wait for one component.
+/// Limits for each component's outgoing queue.
 pub(crate) const QUEUE: QueueLimits = QueueLimits {
     stanzas: 10_000,
     bytes: 16 << 20,
 };
-/// The part of it for other servers, and for one remote domain, in bytes.
+/// Queue capacity available to all remote servers combined.
 const REMOTE_BYTES_MAX: usize = 8 << 20;
+/// Queue capacity available to a single remote domain.
 const DOMAIN_BYTES_MAX: usize = 2 << 20;
-/// A stanza of another server counts as this many bytes at least. That limits their number, too.
+/// Minimum size charged for a remote stanza, so that the byte quotas also bound the stanza count.
 const STANZA_BYTES_MIN: usize = 1 << 10;
-/// Bytes to read past when a stanza is too large. Its sender gets an error, and the other users of a gateway notice nothing.
+/// Maximum number of bytes to skip in an oversized stanza. The sender receives an error, and a gateway's other users
+/// are unaffected.
 const SKIPPED_BYTES: usize = 16 << 20;
-/// Bytes that a component may send.
+/// Inbound rate limit per component, in bytes.
 const RATE: Rate = Rate::per_second(10 << 20, 50 << 20);
-/// Timeouts of the connection.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(120),
     ping: Duration::from_secs(60),
@@ -43,41 +44,41 @@ const TIMEOUTS: Timeouts = Timeouts {
 
 pub(crate) const BYTES: Limit = Limit {
     name: "component_bytes",
-    subject: "Data from a component",
+    subject: "Data received from a component",
     unit: Unit::Bytes,
     bounds: &[("component", Bound::Rate(RATE))],
-    excess: "The connection is read more slowly.",
+    excess: "Reads are throttled.",
 };
 pub(crate) const WAITING: Limit = Limit {
     name: "component_queue",
-    subject: "Stanzas that wait for a component",
+    subject: "Stanzas queued for a component",
     unit: Unit::Count,
     bounds: &[("component", Bound::Fixed(QUEUE.stanzas))],
-    excess: "The stanza is refused.",
+    excess: "The stanza is rejected.",
 };
 pub(crate) const REMOTE_WAITING: Limit = Limit {
     name: "component_remote_queue",
-    subject: "Stanzas of other servers that wait for a component",
+    subject: "Stanzas from remote servers queued for a component",
     unit: Unit::Bytes,
     bounds: &[
         ("component", Bound::Fixed(REMOTE_BYTES_MAX)),
         ("remote domain", Bound::Fixed(DOMAIN_BYTES_MAX)),
     ],
-    excess: "The stanza is refused.",
+    excess: "The stanza is rejected.",
 };
 
 /// A connected component.
 pub(crate) struct Component {
     pub(crate) domain: String,
     queue: StanzaQueue<Waiting>,
-    /// The part of the queue for remote strangers.
+    /// Queue quota for remote strangers.
     remote: Budget<String>,
-    /// Cancelled when the stream has to end.
+    /// Canceled to close the stream.
     pub(crate) closing: CancellationToken,
     pub(crate) settings_changed: Notify,
 }
 
-/// A stanza for a component.
+/// A queued stanza and the quota that it holds.
 struct Waiting {
     stanza: Stanza,
     _permit: Option<Permit<String>>,
@@ -89,17 +90,17 @@ impl Borrow<Stanza> for Waiting {
     }
 }
 
-/// The stream of a component.
+/// State owned by a component's connection task.
 struct ComponentStream<'a> {
     server: &'a Arc<Server>,
     component: Arc<Component>,
     stream: OpenStream,
     queues: SenderQueues,
-    /// The privileges that the component was told of, and the number of their hosts.
+    /// The privileges last advertised to the component, and the number of hosts they covered.
     announced: Option<(Privileges, usize)>,
 }
 
-/// End of a stream, with an error if there is one.
+/// The error to close the stream with, if any.
 type End = Option<StreamError>;
 
 /// Serves a component until its stream ends.
@@ -113,13 +114,13 @@ pub(crate) async fn serve(
         Ok(claim) => claim,
         Err(error) => {
             let text = error.text.as_deref();
-            tracing::warn!(target: "component", domain, %address, text, "a component was refused");
+            tracing::warn!(target: "component", domain, %address, text, "component rejected");
             connection.write_error(&error);
             connection.close().await;
             return;
         }
     };
-    tracing::info!(target: "component", domain, %address, "a component has connected");
+    tracing::info!(target: "component", domain, %address, "component connected");
     connection.write_xml(b"<handshake/>");
     connection.set_limits(Limits {
         skipped_bytes: SKIPPED_BYTES,
@@ -146,19 +147,19 @@ pub(crate) async fn serve(
         announced: None,
     };
     stream.announce_privileges();
-    // The claim is released before the stream is closed, which may take long.
+    // `run` consumes the claim, releasing it before the potentially slow stream close.
     let end = stream.run(claim).await;
     server.forget(&component);
     for Waiting { stanza, .. } in component.queue.take_all() {
         server.take_back(&stanza).await;
     }
     let (domain, text) = (&component.domain, end.as_ref().and_then(|error| error.text.as_deref()));
-    tracing::info!(target: "component", domain, %address, text, "a component has disconnected");
+    tracing::info!(target: "component", domain, %address, text, "component disconnected");
     stream.stream.close(end.as_ref()).await;
 }
 
 impl Server {
-    /// Removes a component whose stream has ended. Another connection may have its place already.
+    /// Removes a disconnected component, unless a newer connection has already replaced it.
     fn forget(&self, component: &Arc<Component>) {
         let mut connected = self.connected.lock();
         if connected
@@ -171,12 +172,12 @@ impl Server {
 }
 
 impl Component {
-    /// Adds a stanza for the component.
+    /// Queues a stanza for the component. Fails if the queue is full or the sender's quota is exhausted.
     pub(crate) fn push(&self, router: &Router, stanza: Stanza) -> Result<(), StanzaError> {
         let full = || {
             StanzaError::with_text(
                 Condition::ResourceConstraint,
-                "too many stanzas wait for this component",
+                "too many stanzas are queued for this component",
             )
         };
         let is_stranger = |sender: &&Jid| router.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
@@ -214,7 +215,7 @@ impl ComponentStream<'_> {
         }
     }
 
-    /// Serves the component while the claim is valid. Returns `None` when it is not.
+    /// Serves the component until the stream closes. Returns `None` if the claim is lost first.
     async fn serve_claim(&mut self, claim: &Claim) -> Option<End> {
         let component = self.component.clone();
         let stopping = self.server.stopping.clone();
@@ -224,7 +225,7 @@ impl ComponentStream<'_> {
                 event = poll_fn(|cx| self.stream.poll_event(cx, Some(&component.queue))) => event,
                 () = &mut lost => return None,
                 () = stopping.cancelled() => {
-                    // Rooms have just told their occupants that they stop.
+                    // Flush the shutdown notices that rooms have just sent to their occupants.
                     for waiting in component.queue.take_all() {
                         self.stream.connection().write_stanza(&waiting.stanza);
                     }
@@ -245,7 +246,7 @@ impl ComponentStream<'_> {
                 StreamEvent::Read(_) => Ok(()),
                 StreamEvent::Failed(ConnectionError::Stream(error)) => Err(error),
                 StreamEvent::Failed(ConnectionError::Lost(error)) => {
-                    tracing::debug!(target: "component", %error, "the connection of a component was lost");
+                    tracing::debug!(target: "component", %error, "component connection lost");
                     return Some(None);
                 }
                 StreamEvent::Timer(event) => self.timer(event),
@@ -270,28 +271,29 @@ impl ComponentStream<'_> {
             Frame::Element(element) if element.is("error", ns::STREAM) => Ok(()),
             Frame::Element(_) | Frame::Open(_) | Frame::Close => Err(StreamError::with_text(
                 StreamCondition::UnsupportedStanzaType,
-                "a component sends stanzas only",
+                "components may only send stanzas",
             )),
         }
     }
 
-    /// Routes a stanza. Its sender must have the domain of the component.
+    /// Routes a stanza after checking that its sender belongs to the component's domain.
     async fn stanza(&mut self, mut stanza: Stanza) -> Result<(), StreamError> {
         let domain = &self.component.domain;
         match &stanza.from {
-            // Some components leave their own address out.
+            // Some components omit `from`.
             None => stanza.from = domain.parse().ok(),
             Some(from) if from.domain() == domain => {}
             Some(_) => {
-                let text = "the sender of the stanza has another domain";
+                let text = "the sender does not belong to the component's domain";
                 return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
             }
         }
         if stanza.to.is_none() {
-            let error = StanzaError::with_text(Condition::BadRequest, "the stanza needs a recipient in `to`");
+            let error = StanzaError::with_text(Condition::BadRequest, "the stanza must have a `to` attribute");
             self.stream.connection().refuse(&stanza, &error);
             return Ok(());
         }
+
         base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
         let privileged = Privileged::of(self.server, domain, &stanza);
         let Some((sender, privileged)) = privileged.and_then(|it| Some((it.sender(&stanza)?.clone(), it))) else {
@@ -301,7 +303,7 @@ impl ComponentStream<'_> {
         self.queues.push_work(&sender, bytes, Box::pin(work)).await
     }
 
-    /// Tells the component of its privileges, unless it knows them.
+    /// Advertises the component's privileges if they have changed since the last announcement.
     fn announce_privileges(&mut self) {
         let settings = self.server.settings.load();
         let Some(privileges) = settings.privileges_of(&self.component.domain) else {
@@ -325,14 +327,14 @@ impl ComponentStream<'_> {
                 return Ok(());
             }
             TimerEvent::MayRead | TimerEvent::AckRequestDue | TimerEvent::OverflowTimeout => return Ok(()),
-            TimerEvent::PingTimeout => "the component does not answer",
-            TimerEvent::WriteTimeout => "the component does not read",
-            TimerEvent::ElementTimeout => "a stanza was begun and not ended",
+            TimerEvent::PingTimeout => "ping timed out",
+            TimerEvent::WriteTimeout => "write timed out; the component is not reading",
+            TimerEvent::ElementTimeout => "timed out waiting for the rest of a stanza",
         };
         Err(StreamError::with_text(StreamCondition::ConnectionTimeout, text))
     }
 
-    /// Any answer shows that the component is there.
+    /// Pings an idle component. Any response proves that it is alive.
     fn ping(&mut self) {
         let from = self.server.router.hosts().list().into_iter().next();
         let (Some(Ok(from)), Ok(to)) = (from.map(|host| host.parse::<Jid>()), self.component.domain.parse()) else {

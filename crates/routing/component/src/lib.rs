@@ -1,16 +1,13 @@
-//! External components (XEP-0114): programs that serve a domain of their own, such as gateways to other networks.
+//! External components (XEP-0114): separate processes that serve their own domain, such as gateways to other networks.
 //!
-//! | topic | module |
-//! |---|---|
-//! | domains and their secrets | `settings` |
-//! | stream header and handshake | `negotiation` |
-//! | claim of a domain, also from an earlier connection that is dead | `claim` |
-//! | stream of a component | `connection` |
-//! | stanzas for components, also from other nodes | `service` |
-//! | components that act for users (XEP-0356) | `privileges`, `privileged`, `presence` |
-//! | stanzas of chat rooms that wait for a component to connect again | `outage` |
+//! A component connects to a single node, and the other nodes forward its stanzas there.
 //!
-//! A component is connected to one node of a cluster. The other nodes send its stanzas there.
+//! - `negotiation`: stream header and handshake
+//! - `claim`: cluster-wide ownership of a component's domain
+//! - `connection`: the authenticated stream
+//! - `service`: routing to components, including from other nodes
+//! - `privileges`, `privileged`, `presence`: components that act on behalf of users (XEP-0356)
+//! - `outage`: buffering of room stanzas while a component is disconnected
 
 mod claim;
 mod connection;
@@ -45,31 +42,33 @@ use service::ComponentService;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
 
-/// XEPs about components.
+/// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6"), Xep(356, "0.4.1")];
 
-/// Serves components.
+/// Accepts component connections and routes stanzas to them.
 pub struct Server {
     router: Arc<Router>,
-    /// Counts wrong secrets.
+    /// Tracks failed handshakes for lockout.
     authenticator: Authenticator,
     settings: LiveSettings,
-    /// Nodes that components are connected to, by domain.
+    /// The node that each component is connected to, by domain.
     placement: Claims<String>,
     /// Components that are connected to this node, by domain.
     connected: Mutex<HashMap<String, Arc<Component>>>,
     outages: Outages,
-    /// Domains that the router knows.
+    /// Component domains registered with the router.
     registered: Mutex<HashMap<String, Registration>>,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
 
 impl Server {
-    /// Creates the service, and registers the domains of all components.
+    /// Creates the service and registers all configured component domains.
     ///
     /// # Panics
-    /// If the router has such a service already, if [`tables::COMPONENTS`] is open, or outside of a tokio runtime.
+    ///
+    /// Panics if the router already has a component service, if [`tables::COMPONENTS`] is already open, or if called
+    /// outside a Tokio runtime.
     #[must_use]
     pub fn new(
         router: &Arc<Router>,
@@ -95,8 +94,8 @@ impl Server {
         server
     }
 
-    /// Registers the domains of new components, and releases those of removed ones. Call it when the settings or the
-    /// hosts have changed.
+    /// Registers the domains of new components and releases those of removed ones. Call this whenever the settings or
+    /// virtual hosts change.
     pub fn register(self: &Arc<Self>) {
         let settings = self.settings.load();
         let is_known = |domain: &str| settings.secret_of(domain).is_some();
@@ -111,10 +110,11 @@ impl Server {
                 Ok(registration) => {
                     registered.insert(domain.clone(), registration);
                 }
-                Err(error) => tracing::warn!(target: "component", %error, "a component cannot have its domain"),
+                Err(error) => tracing::warn!(target: "component", %error, "failed to register component domain"),
             }
         }
         drop(registered);
+
         let connected = self.connected.lock();
         for component in connected.values().filter(|component| !is_known(&component.domain)) {
             component.closing.cancel();
@@ -124,7 +124,7 @@ impl Server {
             .for_each(|component| component.settings_changed.notify_one());
     }
 
-    /// Accepts components until this server stops.
+    /// Accepts component connections until the server stops.
     pub async fn serve(self: &Arc<Self>, listener: Listener) {
         let server = self.clone();
         let accept = move |accepted| {
@@ -141,23 +141,23 @@ impl Server {
         listener.serve(self.stopping.clone(), accept).await;
     }
 
-    /// Closes all streams.
+    /// Closes all streams and waits up to `limit` for them to finish.
     pub async fn stop(&self, limit: Duration) {
         self.stopping.cancel();
         self.tasks.close();
         if timeout(limit, self.tasks.wait()).await.is_err() {
             let streams = self.tasks.len();
-            tracing::warn!(target: "component", streams, "some components did not disconnect in time");
+            tracing::warn!(target: "component", streams, "timed out waiting for components to disconnect");
         }
     }
 
-    /// Number of the components that are connected to this node.
+    /// Returns the number of components connected to this node.
     #[must_use]
     pub fn connected_count(&self) -> usize {
         self.connected.lock().len()
     }
 
-    /// ID of the node that the component of this domain is connected to.
+    /// Returns the ID of the node that the component is connected to, or `None` if it is disconnected.
     #[must_use]
     pub fn node_of(&self, domain: &str) -> Option<u64> {
         self.placement.owner(&domain.to_owned()).map(|node| node.0)

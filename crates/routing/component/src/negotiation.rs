@@ -1,4 +1,4 @@
-//! Beginning of a component's stream: header and handshake (XEP-0114 §3).
+//! Component stream negotiation: the stream header and handshake (XEP-0114 §3).
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -15,14 +15,14 @@ use crate::{Server, connection};
 /// Timeout for the handshake.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A stream whose component has not proved its secret.
+/// A component stream that has not yet authenticated.
 struct Negotiation<'a> {
     server: &'a Server,
     connection: Box<dyn Connection>,
     has_header: bool,
 }
 
-/// Serves one connection.
+/// Authenticates a new connection, then serves it until it closes.
 pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, address: SocketAddr) {
     let mut negotiation = Negotiation {
         server: &server,
@@ -33,39 +33,40 @@ pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, ad
         outcome = timeout(TIMEOUT, negotiation.authenticate(address)) => outcome,
         () = server.stopping.cancelled() => Ok(Err(shutting_down().into())),
     };
-    let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "the handshake took too long");
+    let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "handshake timed out");
     match outcome.unwrap_or_else(|_| Err(too_late().into())) {
         Ok(domain) => connection::serve(&server, negotiation.connection, domain, address).await,
         Err(ConnectionError::Stream(error)) => {
             let condition = error.condition.as_str();
             base::metrics::COMPONENT_NEGOTIATIONS_FAILED.with(condition).increment();
             tracing::warn!(
-                target: "component", %address, condition, text = error.text.as_deref(), "a component was refused"
+                target: "component", %address, condition, text = error.text.as_deref(), "component rejected"
             );
             negotiation.refuse(&error).await;
         }
         Err(ConnectionError::Lost(error)) => {
-            tracing::debug!(target: "component", %address, %error, "a connection ended before its component was known");
+            tracing::debug!(target: "component", %address, %error, "connection lost before authentication");
         }
     }
 }
 
-/// Error for streams that end with the server.
+/// Returns the stream error sent at shutdown.
 pub(crate) fn shutting_down() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "the server is shutting down")
 }
 
 impl Negotiation<'_> {
-    /// Returns the domain of the component.
+    /// Performs the handshake and returns the authenticated domain.
     async fn authenticate(&mut self, address: SocketAddr) -> Result<String, ConnectionError> {
         let Frame::Open(requested) = self.connection.next_frame().await? else {
-            let text = "a stream begins with its header";
+            let text = "expected a stream header";
             return Err(StreamError::with_text(StreamCondition::BadFormat, text).into());
         };
         let settings = self.server.settings.load_full();
         let host = header::requested_host(&requested, |domain| settings.secret_of(domain).is_some())?;
         let domain = host.domain().to_owned();
         let id = self.write_header(domain.clone());
+
         let Frame::Element(element) = self.connection.next_frame().await? else {
             return Err(not_authorized("send the handshake first").into());
         };
@@ -73,16 +74,17 @@ impl Negotiation<'_> {
         let is_right = element.name == "handshake" && is_handshake(&element.own_text(), &id, secret);
         let authenticator = &self.server.authenticator;
         if !authenticator.admit_component(&domain, address, is_right).await {
-            let text = "too many wrong secrets from this address; try again later";
+            let text = "too many failed handshakes from this IP address; try again later";
             return Err(ConnectionError::policy_violation(text));
         }
         if !is_right {
-            return Err(not_authorized("the secret of the component is wrong").into());
+            return Err(not_authorized("invalid component secret").into());
         }
         Ok(domain)
     }
 
-    /// Answers the header. There are no features, and so no version. Returns the id of the stream.
+    /// Writes our stream header and returns the stream ID. The version is omitted because component streams have no
+    /// features.
     fn write_header(&mut self, from: String) -> String {
         let header = StreamHeader {
             version: None,

@@ -1,5 +1,7 @@
-//! Stanzas of chat rooms for a component that is not connected. They wait for it ([`router::Router::retry_time`]), so that
-//! the users of a gateway stay in their rooms while it connects again, to whatever node.
+//! Buffers room stanzas while a component is disconnected.
+//!
+//! Stanzas are held for up to [`router::Router::retry_time`], so that a gateway's users stay in their rooms while it
+//! reconnects to any node.
 
 use std::{
     borrow::Borrow,
@@ -19,16 +21,16 @@ use crate::{
     service::not_connected,
 };
 
-/// Interval for looking whether the component is back.
+/// Interval between checks for a reconnected component.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Messages and ordinary presence may use this part of the limits: half. The rest is for telling occupants of their
-/// removal.
+/// Groupchat messages and ordinary presence may fill half of the queue. The rest is reserved for notifying occupants of
+/// their removal.
 const MESSAGES_DIVISOR: usize = 2;
-/// Private messages and answers wait only while less than this part is in use: a quarter. Otherwise one user could
-/// remove all occupants of a gateway.
+/// Private messages and IQs are buffered only while the queue is less than a quarter full. Otherwise, a single user
+/// could fill it and get all of a gateway's occupants removed.
 const PRIVATE_DIVISOR: usize = 4;
 
-/// Waiting stanzas by the domain of their component. Each entry has a task.
+/// Buffered stanzas by component domain. Each entry has its own retry task.
 #[derive(Default)]
 pub(crate) struct Outages(Mutex<HashMap<String, Outage>>);
 
@@ -41,7 +43,7 @@ struct Outage {
 
 struct Waiting {
     stanza: Stanza,
-    /// Time at which it returns.
+    /// Time after which the stanza is bounced.
     until: Instant,
 }
 
@@ -62,7 +64,7 @@ impl Outages {
 }
 
 impl Server {
-    /// Sends a stanza to its component, or keeps it for that if it may wait.
+    /// Sends a stanza to its component, buffering it if the component is disconnected and the stanza can be retried.
     pub(crate) fn send(self: &Arc<Self>, stanza: &Stanza) -> Result<(), StanzaError> {
         let retry_time = self.router.retry_time(stanza);
         if retry_time.is_zero() {
@@ -84,14 +86,14 @@ impl Server {
         Ok(())
     }
 
-    /// Handles a stanza that was on its way to a connection or a node that has ended.
+    /// Retries or bounces a stanza that was in flight when its connection or node was lost.
     pub(crate) async fn take_back(self: &Arc<Self>, stanza: &Stanza) {
         if self.router.retry_time(stanza).is_zero() || self.send(stanza).is_err() {
             self.router.return_to_sender(stanza, &not_connected()).await;
         }
     }
 
-    /// Sends the waiting stanzas when the component is back, and returns those whose time is over.
+    /// Retries the buffered stanzas until each one has been sent, or has expired and been bounced.
     async fn wait_for(self: Arc<Self>, domain: String) {
         loop {
             let is_stopping = self.stopping.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_none();
@@ -119,11 +121,11 @@ impl Outage {
         };
         if self.stanzas.len() >= QUEUE.stanzas / divisor || self.bytes + stanza.size() > QUEUE.bytes / divisor {
             WAITING.count_refusal();
-            // With this error, the recipient stays in the room.
+            // Unlike `not_connected`, this error does not remove the recipient from the room.
             let full = || {
                 StanzaError::with_text(
                     Condition::ResourceConstraint,
-                    "too many stanzas wait for this component",
+                    "too many stanzas are queued for this component",
                 )
             };
             return Err(if divisor == PRIVATE_DIVISOR {
@@ -140,7 +142,7 @@ impl Outage {
         Ok(())
     }
 
-    /// Drops the oldest stanzas, as long as they are sent.
+    /// Sends and removes stanzas in order, stopping at the first failure.
     fn take_while(&mut self, send: impl Fn(&Stanza) -> bool) {
         while let Some(Waiting { stanza, .. }) = self.stanzas.front().filter(|it| send(&it.stanza)) {
             self.bytes -= stanza.size();

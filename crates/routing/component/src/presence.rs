@@ -1,4 +1,4 @@
-//! XEP-0356 §7: the presence of all users of a host, for components with that privilege.
+//! Presence privilege (XEP-0356 §7), which lets a component see the presence of all users on a host.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,14 +7,14 @@ use router::{Context, Feature, FilterResult, Flow, Hosts, Phase, Session, Sessio
 
 use crate::{LiveSettings, Privileges, Server};
 
-/// Copies the presence of users to privileged components.
+/// Copies user presence to privileged components.
 pub struct PrivilegedPresence {
     settings: LiveSettings,
     hosts: OnceLock<Arc<Hosts>>,
 }
 
 impl PrivilegedPresence {
-    /// Creates the feature.
+    /// Creates the feature. Privilege changes in `settings` take effect immediately.
     #[must_use]
     pub fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
@@ -23,7 +23,7 @@ impl PrivilegedPresence {
         })
     }
 
-    /// A copy for each component that may see the sender.
+    /// Returns a copy of `presence` for each component that is allowed to see the sender.
     fn copies(&self, presence: &Stanza) -> Vec<Stanza> {
         let (settings, host) = (self.settings.load(), presence.from.as_ref().map_or("", Jid::domain));
         let may_see =
@@ -79,17 +79,17 @@ impl Feature for PrivilegedPresence {
 }
 
 impl Server {
-    /// The presence of all who are online, for a component that has just got the privilege (§7.2). Of the sessions on other
-    /// nodes, only the address is known here.
+    /// Returns the presence of all online users, for a component that has just been granted the privilege (§7.2).
+    ///
+    /// Sessions on other nodes are reported with an empty presence, because only their JIDs are known here.
     pub(crate) fn present_users(&self, privileges: &Privileges) -> Vec<Stanza> {
-        let Some(to) = privileges
-            .domain
-            .parse::<Jid>()
-            .ok()
-            .filter(|_| privileges.sees_presence)
-        else {
-            return Vec::new();
+        if !privileges.sees_presence {
+        return Vec::new();
+        }
+        let Ok(to) = privileges.domain.parse::<Jid>() else {
+        return Vec::new();
         };
+
         let here = self.router.directory().all().into_iter();
         let here = here.filter_map(|session| Some(Stanza::clone(&*session.presence()?).from(session.jid.clone())));
         let hosts = self.router.hosts().list().into_iter();

@@ -1,4 +1,4 @@
-//! XEP-0356: Privileged Entity. A component that an administrator has named acts for the accounts of a host.
+//! Privileged Entity (XEP-0356): lets a component authorized by an administrator act on behalf of a host's accounts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,23 +8,23 @@ use storage::{Credentials, NewAccount};
 
 use crate::{Privileges, Server};
 
-/// Timeout for the answer to a request that is sent for an account. Its recipient may be at another server.
+/// Timeout for an IQ sent on behalf of an account. The recipient may be on a remote server.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A stanza of a component that needs a privilege.
+/// A component request that requires a privilege.
 pub(crate) enum Privileged {
-    /// §4.3: reads or changes the roster of its recipient.
+    /// Reads or modifies the recipient's roster (§4.3).
     Roster(IqType),
-    /// §5.2: has a message of an account in it. `None` if that is malformed.
+    /// Sends the wrapped message on behalf of an account (§5.2). `None` if the message is malformed.
     Message(Option<Stanza>),
-    /// §6.3: has a request of its recipient in it.
+    /// Sends the wrapped IQ on behalf of the recipient (§6.3). `None` if the IQ is malformed.
     Request(Option<Stanza>),
-    /// Asks for an upload slot of the component's own.
+    /// Requests an upload slot for the component itself.
     Upload,
 }
 
 impl Privileged {
-    /// Decodes a stanza. `None` for one that is routed as usual.
+    /// Parses a privileged request. Returns `None` for a stanza that should be routed normally.
     pub(crate) fn of(server: &Server, domain: &str, stanza: &Stanza) -> Option<Self> {
         let (hosts, to) = (server.router.hosts(), stanza.to.as_ref()?);
         let is_local = to.is_bare() && hosts.contains(to.domain());
@@ -57,8 +57,10 @@ impl Privileged {
         }
     }
 
-    /// The address behind whose earlier stanzas it waits. A message that a user has written in the other network keeps
-    /// its place among those of the contact there.
+    /// Returns the JID whose sender queue this request joins.
+    ///
+    /// A message that a user wrote on the bridged network is queued under its recipient, to keep it in order with that
+    /// contact's messages.
     pub(crate) fn sender<'a>(&'a self, stanza: &'a Stanza) -> Option<&'a Jid> {
         match self {
             Self::Message(Some(message)) => message.to.as_ref().or(stanza.from.as_ref()),
@@ -68,7 +70,7 @@ impl Privileged {
 }
 
 impl Server {
-    /// The messages that tell a component of its privileges, one from each host.
+    /// Builds the messages that advertise a component's privileges, one from each covered host.
     pub(crate) fn announcements(&self, privileges: &Privileges) -> Vec<Stanza> {
         let hosts = self.router.hosts();
         let message = |host: &String| {
@@ -86,7 +88,8 @@ impl Server {
             .collect()
     }
 
-    /// Does what a privileged stanza asks for. The next one need not wait for the answer.
+    /// Executes a privileged request. The response is awaited in a separate task so that it does not delay later
+    /// stanzas.
     pub(crate) async fn act(self: Arc<Self>, stanza: Stanza, privileged: Privileged) {
         let wrapped_id = match &privileged {
             Privileged::Request(request) => request.as_ref().map(|request| request.id.clone()),
@@ -116,7 +119,8 @@ impl Server {
         });
     }
 
-    /// Checks the privilege, and sends the stanza. `None` if everything is done.
+    /// Checks the required privilege and sends the stanza on the account's behalf. Returns `None` if the request has
+    /// already completed.
     async fn send_for_account(&self, stanza: &Stanza, privileged: Privileged) -> Result<Option<Sent>, StanzaError> {
         let (from, to) = stanza
             .from
@@ -130,6 +134,7 @@ impl Server {
         );
         let privileges = privileges.filter(|it| it.cover(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
+
         let (account, inner) = match privileged {
             Privileged::Roster(kind) if privileges.roster.is_some_and(|access| access.allows(kind)) => {
                 let account = router.access().account_to_act_for(to).await?;
@@ -144,7 +149,7 @@ impl Server {
                     .from
                     .as_ref()
                     .filter(|it| is_message && it.is_bare() && it.domain() == host);
-                let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID of this host"))?;
+                let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID on this host"))?;
                 (router.access().account_to_act_for(sender).await?, message)
             }
             Privileged::Request(Some(request)) => {
@@ -155,17 +160,18 @@ impl Server {
             Privileged::Message(None) | Privileged::Request(None) => {
                 return Err(StanzaError::with_text(
                     Condition::BadRequest,
-                    "there is no valid stanza inside",
+                    "the wrapped stanza is missing or invalid",
                 ));
             }
             Privileged::Roster(_) | Privileged::Message(_) => {
-                return Err(forbidden("this component lacks the privilege"));
+                return Err(forbidden("this component lacks the required privilege"));
             }
         };
         router.send_as(&account, inner).await.map(Some)
     }
 
-    /// The account that a component's own files belong to. It has the component's domain as its name, and no password.
+    /// Returns the passwordless account that owns a component's uploads, creating it if necessary. Its username is the
+    /// component's domain.
     async fn own_account(&self, domain: &str, host: &str) -> Result<Arc<Account>, StanzaError> {
         let (router, accounts) = (&self.router, self.router.storage().accounts());
         let jid = Jid::from_parts(Some(domain), host, None).map_err(|_| Condition::JidMalformed)?;
@@ -173,7 +179,7 @@ impl Server {
             .local()
             .zip(router.hosts().id(host))
             .ok_or(Condition::ItemNotFound)?;
-        let unavailable = |error| router::unavailable("looking up the account of a component", &error);
+        let unavailable = |error| router::unavailable("looking up a component's account", &error);
         match accounts.find(host, name).await.map_err(unavailable)? {
             None => {
                 let no_password = Credentials::default();
@@ -183,7 +189,7 @@ impl Server {
                     .map_err(unavailable)?;
             }
             Some(found) if found.has_keys || found.link.source.is_some() => {
-                let text = format!("the files of this component would belong to {jid}, but a user has that account");
+                let text = format!("cannot store this component's files under {jid}: that account belongs to a user");
                 return Err(StanzaError::with_text(Condition::Conflict, text));
             }
             Some(_) => {}
@@ -192,7 +198,7 @@ impl Server {
     }
 }
 
-/// Changes contacts as an administrator does, so the component can set their subscriptions.
+/// Applies roster changes with administrator rights, which allows the component to set subscription states.
 async fn change_roster(router: &Arc<Router>, account: &Arc<Account>, request: &Stanza) -> Result<(), StanzaError> {
     let query = request.children.first().map(Child::to_element);
     for item in query.iter().flat_map(Element::elements) {
@@ -202,17 +208,17 @@ async fn change_roster(router: &Arc<Router>, account: &Arc<Account>, request: &S
     Ok(())
 }
 
-/// §6.3.
+/// Validates a wrapped IQ and checks the privilege for its namespace (§6.3).
 fn check_request(privileges: &Privileges, outer: &Stanza, inner: &Stanza) -> Result<(), StanzaError> {
     let (Kind::Iq(kind), [payload]) = (inner.kind, inner.children.as_slice()) else {
         return Err(StanzaError::with_text(
             Condition::BadRequest,
-            "there is no valid request inside",
+            "the wrapped request is invalid",
         ));
     };
     if inner.kind != outer.kind || inner.from.is_some() && inner.from != outer.to {
         return Err(forbidden(
-            "the request inside has another type, or another sender than the account",
+            "the wrapped request must have the same type as the outer IQ and be from the addressed account",
         ));
     }
     match privileges.requests.get(payload.ns()) {
@@ -221,7 +227,7 @@ fn check_request(privileges: &Privileges, outer: &Stanza, inner: &Stanza) -> Res
     }
 }
 
-/// The reply to a privileged request. It is an error if the answer in it is one.
+/// Wraps a response in the reply to a privileged IQ. The reply is an error if the wrapped response is.
 fn wrap(request: &Stanza, answer: &Stanza) -> Option<Stanza> {
     let mut reply = match StanzaError::of(answer) {
         Some(error) => request.bounce(&error)?,

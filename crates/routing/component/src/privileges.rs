@@ -1,44 +1,44 @@
-//! The privileges of a component (XEP-0356), as an administrator writes them, and as the component learns them.
+//! Parses component privileges (XEP-0356) from their property syntax and advertises them as XML.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use protocol::{Element, IqType, Jid, ns};
 use router::Hosts;
 
-/// Namespaces of the requests that gateways send for their users: for bookmarks, read markers and files.
+/// IQ namespaces that gateways use on behalf of their users, for bookmarks, read markers and uploads.
 const OF_GATEWAYS: [&str; 3] = [ns::PUBSUB, ns::PUBSUB_OWNER, ns::HTTP_UPLOAD];
 
-/// A component with its privileges: `gateway.example.org=roster message`.
+/// The privileges granted to one component, written as `gateway.example.org=roster message`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Privileges {
-    /// Domain of the component, normalised.
+    /// The component's normalized domain.
     pub domain: String,
-    /// The privileges as they were written.
+    /// The privilege keywords, exactly as configured.
     pub words: Vec<String>,
-    /// Hosts whose accounts they are for, or `*`. Empty: the host above the component.
+    /// Hosts that the privileges apply to, or `*` for all. If empty, they apply to the component's parent host.
     hosts: Vec<String>,
     pub(crate) roster: Option<Access>,
     pub(crate) sends_messages: bool,
     pub(crate) sees_presence: bool,
     pub(crate) uploads: bool,
-    /// Requests that it may send for an account, by namespace.
+    /// IQs that the component may send on behalf of an account, by namespace.
     pub(crate) requests: BTreeMap<String, Access>,
 }
 
-/// Types of IQ that are allowed.
+/// The permitted IQ types: `get` only, or both `get` and `set`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Get,
     Both,
 }
 
-/// The part of a text that is neither a domain nor a privilege.
+/// Parse error containing the token that is not a valid domain or privilege.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no privilege; write gateway.example.org=roster message")]
+#[error("invalid privilege {0:?}; expected a value such as gateway.example.org=roster message")]
 pub struct NoPrivilege(pub String);
 
 impl Privileges {
-    /// Whether they are for the accounts of a host.
+    /// Returns whether these privileges apply to accounts on `host`.
     pub(crate) fn cover(&self, hosts: &Hosts, host: &str) -> bool {
         match self.hosts.is_empty() {
             true => hosts.above(&self.domain) == Some(host),
@@ -46,7 +46,7 @@ impl Privileges {
         }
     }
 
-    /// The element that tells the component of them (§4.2, §5.1, §6.2, §7.1).
+    /// Builds the `<privilege/>` element that advertises these privileges (§4.2, §5.1, §6.2, §7.1).
     pub(crate) fn to_element(&self) -> Element {
         let permission = |access| Element::new("perm", ns::PRIVILEGE).attr("access", access);
         let roster = self
@@ -68,6 +68,7 @@ impl Privileges {
             .children_from([roster, message, requests, presence].into_iter().flatten())
     }
 
+    /// Applies one privilege keyword. Returns `None` if it is invalid.
     fn add(&mut self, word: &str) -> Option<()> {
         match word.split_once(':').unwrap_or((word, "")) {
             ("gateway", "") => {

@@ -1,4 +1,4 @@
-//! Stanzas for components. Those for a component of another node are sent there.
+//! Routes stanzas to components, forwarding them if the component is connected to another node.
 
 use std::sync::Weak;
 
@@ -9,24 +9,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::Server;
 
-/// Name of the service among all that talk to other nodes.
+/// Identifies this service in messages between nodes.
 const NAME: &str = "component";
 
-/// Receives the stanzas for components. The router has one for each domain, and one for other nodes.
+/// The router's entry point for component stanzas. One instance is registered per domain, plus one for messages from
+/// peers.
 pub(crate) struct ComponentService(pub(crate) Weak<Server>);
 
-/// Message to the same service of another node.
+/// A message to the component service on a peer.
 #[derive(Debug, Serialize, Deserialize)]
 enum Message<'a> {
-    /// A stanza for a component that is connected to the node, as XML.
+    /// A serialized stanza for a component that is connected to the receiving node.
     Stanza(&'a [u8]),
-    /// The component of this domain does not answer. Its connection must be closed.
+    /// Closes the connection of the unresponsive component with this domain.
     Close(&'a str),
 }
 
 base::rpc::message!(NAME, Message<'_>);
 
-/// Error for stanzas to a component that is not connected.
+/// Returns the error for stanzas addressed to a disconnected component.
 pub(crate) fn not_connected() -> StanzaError {
     StanzaError::with_text(Condition::RemoteServerTimeout, "this component is not connected")
 }
@@ -38,7 +39,7 @@ impl Service for ComponentService {
         let domain = flow.stanza.to.as_ref().map_or("", Jid::domain);
         let sent = match self.0.upgrade() {
             Some(server) if is_of_guest && !server.settings.load().allows_guests(domain) => {
-                let text = "guests cannot write to this service; log in with an account";
+                let text = "guests cannot use this service; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
             Some(server) => {
@@ -54,7 +55,7 @@ impl Service for ComponentService {
     }
 
     async fn wait_until_sent(&self, _from: &Jid, to: &Jid) -> bool {
-        // A connected component gets its queue before its stream is closed.
+        // A connected component's queue is flushed before its stream is closed.
         self.0
             .upgrade()
             .is_some_and(|server| server.node_of(to.domain()).is_some())
@@ -69,7 +70,11 @@ impl Service for ComponentService {
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
         let is_of_host = domain.strip_suffix(host).is_some_and(|rest| rest.ends_with('.'));
         let is_connected = self.0.upgrade()?.node_of(domain).is_some();
-        let jid = domain.parse().ok().filter(|_| is_of_host && is_connected)?;
+        if !is_of_host || !is_connected {
+        return None;
+        }
+
+        let jid = domain.parse().ok()?;
         Some(Item {
             jid,
             node: None,
@@ -115,7 +120,7 @@ impl Service for ComponentService {
 }
 
 impl Server {
-    /// Sends a stanza to the component of its recipient's domain, on whatever node that is connected.
+    /// Sends a stanza to the recipient's component, whether it is connected to this node or to a peer.
     pub(crate) fn pass_on(&self, stanza: &Stanza) -> Result<(), StanzaError> {
         if let Some(pushed) = self.push(stanza) {
             return pushed;
@@ -135,7 +140,7 @@ impl Server {
         }
     }
 
-    /// Adds a stanza to the queue of its component; `None` if that is not connected to this node.
+    /// Queues a stanza for its component. Returns `None` if the component is not connected to this node.
     fn push(&self, stanza: &Stanza) -> Option<Result<(), StanzaError>> {
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let component = self.connected.lock().get(domain).cloned();
@@ -147,14 +152,14 @@ impl Server {
         }))
     }
 
-    /// Closes the connection of a component to this node.
+    /// Disconnects a component from this node.
     pub(crate) fn close(&self, domain: &str) {
         if let Some(component) = self.connected.lock().get(domain) {
             component.closing.cancel();
         }
     }
 
-    /// Closes the connection of a component to another node.
+    /// Asks a peer to disconnect a component.
     pub(crate) fn close_at(&self, node: u64, domain: &str) {
         // If the node is gone, so is the connection.
         let _ = self.router.forwarder().send_to_service(node, &Message::Close(domain));

@@ -1,4 +1,4 @@
-//! Settings of components.
+//! Properties for external components.
 
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
@@ -11,9 +11,8 @@ use crate::Privileges;
 /// Settings that may change at any time. After a change, call [`Server::register`](crate::Server::register).
 pub type LiveSettings = base::settings::Live<Settings>;
 
-/// Maximum length of a secret.
 const SECRET_BYTES_MAX: usize = 200;
-/// The command that maintains secrets and privileges.
+/// The CLI command that manages secrets and privileges.
 const COMMAND: &str = "hearth component";
 
 /// Components that may connect, and their limits.
@@ -21,11 +20,11 @@ const COMMAND: &str = "hearth component";
 pub struct Settings {
     /// Only these components may connect (XEP-0114), each with its own secret. To generate a secret, use the Components
     /// page or hearth component add.
-    #[property("components.secrets", "Components and their secrets", list = COMPONENTS, managed_by = COMMAND)]
+    #[property("components.secrets", "Component secrets", list = COMPONENTS, managed_by = COMMAND)]
     #[effects(LastingAccess)]
     pub components: Vec<ComponentSecret>,
     /// Enter the domain of each component that guests may use.
-    #[property("components.for_guests", "Components that guests can write to", list = router::DOMAINS)]
+    #[property("components.for_guests", "Components available to guests", list = router::DOMAINS)]
     #[effects(none)]
     pub for_guests: Vec<String>,
     /// Lets components act on behalf of users (XEP-0356). The privileges are gateway, roster, roster-get, message,
@@ -34,46 +33,46 @@ pub struct Settings {
     #[property("components.privileges", "Component privileges", list = PRIVILEGES, managed_by = COMMAND)]
     #[effects(RevealsContent, LastingAccess)]
     pub privileges: Vec<Privileges>,
-    /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
+    /// Time allowed for a component to respond to a ping, from 1 second to 1 minute. Defaults to 5 seconds.
     #[default(Duration::from_secs(5))]
     pub answer_limit: Duration,
 }
 
-/// A component with its secret: `gateway.example.org=secret`.
+/// A component's shared secret, written as `gateway.example.org=secret`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ComponentSecret {
-    /// Domain of the component, normalised.
+    /// The component's normalized domain.
     pub domain: String,
-    /// The secret: at most 200 printable ASCII characters. Those that XML escapes are not allowed, because programs
-    /// differ in how they hash them.
+    /// Up to 200 printable ASCII characters. Characters that XML escapes are not allowed, because implementations
+    /// disagree on how to hash them.
     pub secret: String,
 }
 
-/// The text is not a component with its secret. It does not repeat the text, which may be secret.
+/// Error parsing a `ComponentSecret`. It omits the input, which may contain the secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a component with its secret; write gateway.example.org=secret")]
+#[error("invalid component secret; expected a value such as gateway.example.org=secret")]
 pub struct NoComponentSecret;
 
 impl Settings {
-    /// The same settings, in a form that can change.
+    /// Wraps the settings in a shared handle that can be updated at runtime.
     #[must_use]
     pub fn live(self) -> LiveSettings {
         Arc::new(ArcSwap::from_pointee(self))
     }
 
-    /// Whether guests may write to the component of a domain.
+    /// Returns whether guests may send stanzas to the component at `domain`.
     pub(crate) fn allows_guests(&self, domain: &str) -> bool {
         let mut listed = self.for_guests.iter().filter_map(|text| text.parse::<Jid>().ok());
         listed.any(|jid| jid.as_str() == domain)
     }
 
-    /// Privileges of the component of a domain.
+    /// Returns the privileges granted to the component at `domain`, if any.
     #[must_use]
     pub fn privileges_of(&self, domain: &str) -> Option<&Privileges> {
         self.privileges.iter().find(|privileges| privileges.domain == domain)
     }
 
-    /// Secret of the component of a domain; `None`: there is no such component.
+    /// Returns the secret for `domain`, or `None` if no such component is configured.
     pub(crate) fn secret_of(&self, domain: &str) -> Option<&str> {
         let found = self.components.iter().find(|component| component.domain == domain);
         found.map(|component| component.secret.as_str())
@@ -98,7 +97,7 @@ impl FromStr for ComponentSecret {
 }
 
 impl fmt::Display for ComponentSecret {
-    /// Text form of the property, with the secret.
+    /// Formats the property value, including the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}={}", self.domain, self.secret)
     }

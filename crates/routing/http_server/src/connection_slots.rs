@@ -1,5 +1,6 @@
-//! Slots for the connections of a listener, shared out by address. Idle connections make room for new ones, so nobody can
-//! take all slots by opening connections and sending nothing.
+//! Connection slots for a listener, with a quota per IP address.
+//!
+//! New connections evict idle ones, so an attacker cannot exhaust the slots by opening connections and sending nothing.
 
 use std::{
     cmp::Reverse,
@@ -23,21 +24,21 @@ use crate::HttpLimits;
 /// The open connections of a listener.
 pub(crate) struct ConnectionSlots {
     limits: HttpLimits,
-    /// The oldest connection first.
+    /// Oldest first.
     open: Mutex<Vec<Arc<OpenConnection>>>,
 }
 
 struct OpenConnection {
-    /// Address, or network, that counts as one client.
+    /// The IP address or network that is treated as a single client.
     client: IpAddr,
     is_busy: AtomicBool,
-    /// Bytes of response bodies so far.
+    /// Total response body bytes sent.
     sent: AtomicU64,
-    /// Cancelled when the connection has to make room for another one.
+    /// Canceled when the connection is evicted.
     evicted: CancellationToken,
 }
 
-/// The slot of a connection. Dropping it releases the slot.
+/// A connection's slot, released on drop.
 pub(crate) struct Slot {
     slots: Arc<ConnectionSlots>,
     connection: Arc<OpenConnection>,
@@ -46,7 +47,7 @@ pub(crate) struct Slot {
 /// Marks a connection as busy until it is dropped.
 pub(crate) struct Busy(Arc<OpenConnection>);
 
-/// A response body. Its connection is busy until the body has been sent.
+/// A response body that keeps its connection marked busy until it has been sent.
 pub(crate) struct BusyBody {
     body: Body,
     busy: Busy,
@@ -60,8 +61,10 @@ impl ConnectionSlots {
         })
     }
 
-    /// Takes a slot for a new connection. If the address has its share, or the listener is full, an idle connection is
-    /// closed. Returns `None` if there is none. A proxy and this machine may have all connections: many clients use them.
+    /// Acquires a slot for a new connection.
+    ///
+    /// If the IP address is at its quota or the listener is full, evicts an idle connection, or returns `None` if none
+    /// is idle. Proxies and loopback addresses have no quota, because many clients share them.
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr, is_proxy: bool) -> Option<Slot> {
         let HttpLimits {
             connections,
@@ -97,7 +100,8 @@ impl ConnectionSlots {
     }
 }
 
-/// Closes the oldest idle connection of this client, or of the client with the most connections. `None`: none is idle.
+/// Evicts the oldest idle connection of `client` if given, or else of the client with the most connections. Returns
+/// `None` if none is idle.
 fn evict_idle(open: &mut Vec<Arc<OpenConnection>>, client: Option<IpAddr>) -> Option<()> {
     let mut counts: HashMap<IpAddr, usize> = HashMap::new();
     for connection in open.iter() {
@@ -112,17 +116,17 @@ fn evict_idle(open: &mut Vec<Arc<OpenConnection>>, client: Option<IpAddr>) -> Op
 }
 
 impl Slot {
-    /// Runs `connection` until it ends, or until it has to make room for another one.
+    /// Runs `connection` until it finishes or is evicted.
     pub(crate) async fn run(&self, connection: impl Future<Output = ()>) {
         self.connection.evicted.run_until_cancelled(connection).await;
     }
 
-    /// Bytes of response bodies that the connection has taken so far.
+    /// Returns the total response body bytes sent on this connection.
     pub(crate) fn sent_bytes(&self) -> u64 {
         self.connection.sent.load(Ordering::Relaxed)
     }
 
-    /// Marks the connection as busy. Busy connections are never closed to make room.
+    /// Marks the connection as busy, which protects it from eviction.
     pub(crate) fn begin_request(&self) -> Busy {
         self.connection.is_busy.store(true, Ordering::Relaxed);
         Busy(Arc::clone(&self.connection))
@@ -187,7 +191,7 @@ mod tests {
         })
     }
 
-    /// Opens connections from an address until one is refused, or `count` are open. They are busy on request.
+    /// Opens up to `count` connections from `address`, stopping at the first rejection.
     fn open(slots: &Arc<ConnectionSlots>, address: &str, count: usize, is_busy: bool) -> Vec<(Slot, Option<Busy>)> {
         let address = address.parse().unwrap();
         let taken = (0..count).map_while(|_| slots.take(address, false));
@@ -215,10 +219,10 @@ mod tests {
         assert_eq!(slots.lock().len(), 1, "a closed connection frees its slot");
 
         let busy = open(&slots, "2001:db8::1", 6, true);
-        assert_eq!(busy.len(), 4, "requests are never broken off");
+        assert_eq!(busy.len(), 4, "busy connections must not be evicted");
         assert!(
             slots.take("2001:db8::ffff".parse().unwrap(), false).is_none(),
-            "the same /64"
+            "addresses in the same /64 share a quota"
         );
         assert!(slots.take("2001:db8:0:1::1".parse().unwrap(), false).is_some());
         drop(busy);

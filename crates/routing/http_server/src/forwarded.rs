@@ -1,16 +1,19 @@
-//! Addresses of clients behind HTTP proxies, from `X-Forwarded-For` and `Forwarded` (RFC 7239). Anybody can send these
-//! headers, so only those of listed proxies count.
+//! Determines the client IP address behind HTTP proxies from `X-Forwarded-For` and `Forwarded` (RFC 7239).
+//!
+//! Anyone can forge these headers, so they are honored only from trusted proxies.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use axum::http::{HeaderMap, HeaderValue};
 use transport::Network;
 
-/// Headers that name the client. A proxy adds itself to one of them, and passes the other one on unchanged.
+/// Headers that identify the client. A proxy appends to one of them and passes the other through unchanged.
 const NAMES: [&str; 2] = ["x-forwarded-for", "forwarded"];
 
-/// Finds the client of a request that came from `peer`. `None`: a proxy sent the request, and it is not known for whom.
-/// That is also so for a program on this machine that forwards requests, but is not listed.
+/// Returns the client IP address for a request received from `peer`.
+///
+/// Returns `None` if the request was proxied but the client cannot be determined, which includes requests forwarded by
+/// an untrusted proxy on this machine.
 pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> Option<IpAddr> {
     let peer = peer.to_canonical();
     let mut present = NAMES.into_iter().filter(|name| headers.contains_key(*name)).peekable();
@@ -23,12 +26,14 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> 
     }
     let mut clients = present.map(|name| last_client(name, headers, is_proxy));
     let client = clients.next()??;
-    // The client itself may have sent the header that the proxy does not write.
+    // The client may have forged whichever header the proxy does not write, so both must agree.
     clients.all(|other| other == Some(client)).then_some(client)
 }
 
-/// The last address in the header that is no proxy. The part before it comes from the client, who can write anything. If
-/// there are only proxies, the first one sent the request itself.
+/// Returns the rightmost IP address in the header that is not a trusted proxy, since everything to its left is
+/// client-controlled.
+///
+/// If all entries are proxies, the leftmost one originated the request.
 fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
     let lines: Vec<&str> = headers
         .get_all(name)
@@ -53,13 +58,13 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
     client
 }
 
-/// Value of the parameter `for` in an element of `Forwarded` (RFC 7239 §4).
+/// Returns the `for` parameter of a `Forwarded` element (RFC 7239 §4).
 fn for_node(element: &str) -> Option<&str> {
     let mut parameters = element.split(';').filter_map(|parameter| parameter.split_once('='));
     parameters.find_map(|(name, value)| name.trim().eq_ignore_ascii_case("for").then_some(value))
 }
 
-/// Parses an address, possibly in quotes, in brackets and with a port (RFC 7239 §6).
+/// Parses an IP address that may be quoted, bracketed or followed by a port (RFC 7239 §6).
 fn address_of(node: &str) -> Option<IpAddr> {
     let node = node.trim().trim_matches('"');
     let in_brackets = || node.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
@@ -77,7 +82,7 @@ mod tests {
 
     const PROXIES: [&str; 2] = ["127.0.0.1", "10.0.0.0/24"];
 
-    /// Checks the client of a request with these headers.
+    /// Asserts which client IP address is derived from `peer` and `headers`.
     #[track_caller]
     fn check(peer: &str, headers: &[(&'static str, &'static str)], expected: Option<&str>) {
         let mut map = HeaderMap::new();
@@ -108,7 +113,7 @@ mod tests {
         check("::ffff:127.0.0.1", &headers, Some("192.0.2.1"));
         check("10.0.0.5", &headers, Some("192.0.2.1"));
         check("198.51.100.1", &headers, Some("198.51.100.1"));
-        // An unlisted program on this machine would open the console to everybody.
+        // Treating an unlisted local proxy as the client would expose the admin console to everyone.
         for peer in ["127.0.0.2", "::1"] {
             check(peer, &headers, None);
             check(peer, &[("forwarded", "for=192.0.2.1")], None);

@@ -1,4 +1,7 @@
-//! `/healthz`: the process responds. `/readyz`: the server can take clients, or the reasons why it cannot.
+//! Liveness (`/healthz`) and readiness (`/readyz`) probes.
+//!
+//! Liveness only shows that the process responds. Readiness reports whether the node can accept clients and, if not,
+//! why.
 
 use std::{
     collections::BTreeMap,
@@ -14,9 +17,9 @@ use serde_json::{Value, json};
 
 use crate::MonitoringPages;
 
-/// Reasons why this server should get no new clients now.
+/// Tracks the reasons this node should not receive new clients.
 ///
-/// Each part of the server keeps its own reason up to date, so a readiness check costs nothing.
+/// Each subsystem updates its own status, so a readiness probe does no work of its own.
 #[derive(Debug, Default)]
 pub struct Readiness {
     reasons: Mutex<BTreeMap<&'static str, Reason>>,
@@ -29,22 +32,23 @@ struct Reason {
 }
 
 impl Readiness {
-    /// Marks a part as not ready, with the reason.
+    /// Marks a subsystem as not ready, which fails the readiness probe.
     pub fn set_not_ready(&self, part: &'static str, reason: impl Into<String>) {
         self.set(part, reason.into(), false);
     }
 
-    /// Marks a part as not ready, but keeps the server in its load balancer, because no other server is better off.
+    /// Marks a subsystem as degraded. The node stays in the load balancer's rotation, because no other node would do
+    /// better.
     pub fn set_degraded(&self, part: &'static str, reason: impl Into<String>) {
         self.set(part, reason.into(), true);
     }
 
-    /// Marks a part as ready.
+    /// Clears any problem that a subsystem has reported.
     pub fn set_ready(&self, part: &'static str) {
         self.lock().remove(part);
     }
 
-    /// Reasons by part; empty when the server is ready.
+    /// Returns the current problems by subsystem. The map is empty if the node is ready.
     #[must_use]
     pub fn reasons(&self) -> BTreeMap<&'static str, String> {
         let reasons = self.lock();

@@ -1,7 +1,7 @@
-//! Bodies of requests whose small pieces are joined.
+//! Coalesces small request body chunks.
 //!
-//! Each piece that hyper returns keeps a read buffer of 8 KiB or more alive. So a body that arrives byte by byte would need
-//! thousands of times its size, until its handler has all of it.
+//! Every chunk that hyper yields keeps a read buffer of at least 8 KiB alive. Without coalescing, a body sent one byte
+//! at a time would occupy thousands of times its size while a handler collects it.
 
 use std::{
     mem,
@@ -12,13 +12,13 @@ use std::{
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 
-/// Size from which a piece is passed on, in bytes.
+/// Minimum size of a yielded chunk, except for the last one.
 const PIECE_BYTES: usize = 8 * 1024;
 
-/// A body of which only the last piece is small. It has no trailers, because no handler reads them.
+/// A body in which only the final chunk may be small. Trailers are dropped, since no handler reads them.
 pub(crate) struct JoinedBody<B> {
     body: B,
-    /// Copy of the small pieces that were not passed on yet.
+    /// Data copied from small chunks and not yet yielded.
     joined: Vec<u8>,
     has_ended: bool,
 }
@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// Sizes of the pieces that a handler gets. `None` stands for an error.
+    /// Returns the chunk sizes that a handler sees for the given input sizes. `None` represents an error.
     async fn joined(sizes: Vec<Option<usize>>) -> Vec<Option<usize>> {
         let pieces = sizes.into_iter().map(|size| match size {
             Some(size) => Ok(vec![b'x'; size]),
@@ -86,9 +86,9 @@ mod tests {
         let mut pieces = AnyBody::new(body).into_data_stream();
         let mut sizes = Vec::new();
         while sizes.last() != Some(&None)
-            && let Some(piece) = pieces.next().await
-        {
-            sizes.push(piece.ok().map(|piece| piece.len()));
+            && let Some(chunk) = pieces.next().await
+            {
+            sizes.push(chunk.ok().map(|chunk| chunk.len()));
         }
         sizes
     }

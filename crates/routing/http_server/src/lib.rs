@@ -1,17 +1,13 @@
-//! HTTP for chat clients and for machines: WebSocket, BOSH and their addresses; uploaded files; health, readiness,
-//! metrics and ACME challenges.
+//! HTTP endpoints: XMPP over WebSocket and BOSH, file uploads, health checks, metrics and ACME challenges.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | WebSocket, BOSH, `/.well-known/host-meta` | `clients/` |
-//! | BOSH sessions | `bosh/` |
-//! | uploaded files | `file_pages/` |
-//! | `/healthz`, `/readyz` | `health` |
-//! | `/metrics` | here; the module `base::metrics` has the metrics |
-//! | listener and connection limits of everything else | `serve`, `connection_slots` |
-//! | security headers of all responses | `sandbox` |
-//! | addresses of clients behind a proxy | `forwarded` |
-//! | bodies of requests that arrive in small pieces | `joined_body` |
+//! - `clients`: the client listener, with WebSocket, BOSH and `/.well-known/host-meta`
+//! - `bosh`: BOSH session state
+//! - `file_pages`: uploads and downloads
+//! - `health`: `/healthz` and `/readyz`
+//! - `serve`, `connection_slots`: the general-purpose listener and its connection limits
+//! - `sandbox`, `forwarded`, `joined_body`: security headers, proxy support and body coalescing for all listeners
+//!
+//! `/metrics` is served from this file, and the metrics are defined in `base::metrics`.
 
 mod bosh;
 mod clients;
@@ -26,7 +22,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures, so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use bosh::{BOSH_REQUEST_BYTES, Bosh, BoshCondition, BoshNodes, BoshResponse, BoshSettings, BoxFuture};
@@ -47,7 +43,7 @@ use protocol::xep::Xep;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[&clients::LARGE_REQUESTS, &clients::UNREAD, &file_pages::DOWNLOADS];
 
-/// XEPs about HTTP.
+/// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[
     Xep(124, "1.11.2"),
     Xep(156, "1.4.0"),
@@ -56,17 +52,17 @@ pub const XEPS: &[Xep] = &[
     Xep(487, "0.1.0"),
 ];
 
-/// Data behind the monitoring endpoints.
+/// Shared state for the monitoring endpoints.
 #[derive(Clone)]
 pub struct MonitoringPages {
-    /// Readiness of this server.
+    /// The status reported by `/readyz`.
     pub readiness: Arc<Readiness>,
-    /// Returns the metrics in Prometheus' text format.
+    /// Renders the metrics in the Prometheus text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 impl MonitoringPages {
-    /// Router for the monitoring endpoints; methods other than GET and HEAD get 405, other paths 404.
+    /// Builds the monitoring router. It returns 405 for methods other than GET and HEAD, and 404 for unknown paths.
     pub fn pages(self) -> Router {
         Router::new()
             .route("/healthz", get(health::healthz))

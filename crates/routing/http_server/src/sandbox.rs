@@ -1,18 +1,18 @@
-//! Default security headers for the responses of all listeners.
+//! Default security headers for all HTTP responses.
 //!
-//! Many responses contain what users have written, and browsers run scripts in every XML document, not only in HTML.
-//! Such a script would share its origin with the chat page or the console. So a response is a page only if it says so,
-//! with a content security policy of its own.
+//! Many responses contain user-generated content, and browsers run scripts in any XML document, not just HTML. Such a
+//! script would share an origin with the web client or admin console. Every response is therefore sandboxed unless it
+//! sets its own content security policy.
 
 use axum::http::{
     HeaderValue, Response,
     header::{CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS},
 };
 
-/// The document gets an origin of its own, runs no script, loads nothing, and cannot be embedded.
+/// Gives the document a unique origin and forbids scripts, subresources and framing.
 const POLICY: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 
-/// Adds the policy unless the response has one, and forbids browsers to guess its media type.
+/// Adds the sandbox policy unless the response already has a policy, and disables MIME sniffing.
 pub(crate) fn by_default<B>(mut response: Response<B>) -> Response<B> {
     let headers = response.headers_mut();
     headers

@@ -1,4 +1,4 @@
-//! HTTP listener with limits on connections, on the size of a request's head and on its time.
+//! A general-purpose HTTP listener with limits on connections, header size and request duration.
 
 use std::{
     convert::Infallible,
@@ -35,18 +35,18 @@ use crate::{
     sandbox,
 };
 
-/// Limits of an HTTP listener.
+/// Connection limits and timeouts for an HTTP listener.
 #[derive(Debug, Clone, Copy)]
 pub struct HttpLimits {
-    /// Concurrent connections. If there are more, idle ones are closed.
+    /// Maximum number of concurrent connections. At the limit, idle connections are evicted.
     pub connections: usize,
-    /// Concurrent connections of one IPv4 address or one IPv6 /64, except those of proxies and of this machine.
+    /// Maximum number of concurrent connections per IPv4 address or IPv6 /64. Proxies and loopback are exempt.
     pub connections_per_address: usize,
-    /// Connections reserved for this machine, for example for health checks.
+    /// Slots reserved for loopback clients, such as health checks.
     pub loopback_connections: usize,
-    /// Timeout for a request's head and for the TLS handshake. Ends idle connections too.
+    /// Timeout for the TLS handshake and for reading request headers. It also closes idle connections.
     pub head_timeout: Duration,
-    /// Longest life of a connection, however slowly its peer reads or sends. Only a long download goes on after it.
+    /// Maximum connection lifetime, which cuts off slow readers and senders. Only a large download may exceed it.
     pub connection_timeout: Duration,
 }
 
@@ -63,11 +63,11 @@ impl Default for HttpLimits {
     }
 }
 
-/// Largest head of a request in bytes.
+/// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// Bytes of responses in [`HttpLimits::connection_timeout`] with which a connection goes on: a download such as a
-/// backup. A peer that reads slowly on purpose does not take so many.
+/// Response bytes that a connection must transfer per [`HttpLimits::connection_timeout`] to stay open. A large download
+/// such as a backup qualifies, but a deliberately slow reader does not.
 const DOWNLOAD_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Delay after a failed accept, for example when file descriptors run out.
@@ -79,11 +79,11 @@ pub struct HttpListener {
     pub listener: TcpListener,
     /// TLS configuration, if connections use TLS.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Live settings.
+    /// Settings, which may change while the listener runs.
     pub settings: Arc<ArcSwap<HttpSettings>>,
 }
 
-/// Everything that the connections of a listener share.
+/// State shared by all of a listener's connections.
 #[derive(Clone)]
 struct Server {
     tls: Option<TlsAcceptor>,
@@ -93,11 +93,11 @@ struct Server {
     stop: CancellationToken,
 }
 
-/// Serves `pages` until `stop`, then finishes open requests.
+/// Serves `pages` until `stop` is canceled, then waits for in-flight requests to finish.
 ///
-/// Handlers find the other end of the socket in `ConnectInfo<SocketAddr>`, and the client in `ConnectInfo<IpAddr>`. They
-/// differ behind a proxy. The second one is missing if a proxy does not say for whom it sends the request, or is not in
-/// [`HttpSettings::proxies`] although it runs on this machine.
+/// Handlers receive the TCP peer as `ConnectInfo<SocketAddr>` and the client as `ConnectInfo<IpAddr>`; the two differ
+/// behind a proxy. The latter is absent if the proxy does not identify the client, or runs on this machine without
+/// being listed in [`HttpSettings::proxies`].
 #[crate::boxed]
 pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop: CancellationToken) {
     let HttpListener {
@@ -117,7 +117,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     while let Some((stream, peer)) = accept(&listener, &stop).await {
         let Some(slot) = slots.take(peer.ip(), server.is_proxy(peer.ip())) else {
             base::metrics::HTTP_CONNECTIONS_REFUSED.increment();
-            tracing::debug!(%peer, "HTTP connection refused: too many requests are open");
+            tracing::debug!(%peer, "HTTP connection rejected: too many requests in flight");
             continue;
         };
         let server = server.clone();
@@ -144,14 +144,14 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     open.wait().await;
 }
 
-/// Accepts the next connection. `None` after `stop`.
+/// Accepts the next connection, or returns `None` once `stop` is canceled.
 async fn accept(listener: &TcpListener, stop: &CancellationToken) -> Option<(TcpStream, SocketAddr)> {
     let accept = async {
         loop {
             match listener.accept().await {
                 Ok(accepted) => return accepted,
                 Err(error) => {
-                    tracing::warn!(%error, "could not accept an HTTP connection");
+                    tracing::warn!(%error, "failed to accept HTTP connection");
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
@@ -173,8 +173,8 @@ impl Server {
         };
         match tokio::time::timeout(self.limits.head_timeout, tls.accept(stream)).await {
             Ok(Ok(stream)) => self.serve_http(stream, peer, slot).await,
-            Ok(Err(error)) => tracing::debug!(%error, "TLS handshake of an HTTPS connection failed"),
-            Err(_) => tracing::debug!("TLS handshake of an HTTPS connection timed out"),
+            Ok(Err(error)) => tracing::debug!(%error, "HTTPS handshake failed"),
+            Err(_) => tracing::debug!("HTTPS handshake timed out"),
         }
     }
 

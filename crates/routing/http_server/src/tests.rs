@@ -1,4 +1,4 @@
-//! Monitoring endpoints over real connections.
+//! Tests the listener and monitoring endpoints over real connections.
 #![allow(clippy::unwrap_used)]
 
 use std::{
@@ -173,7 +173,7 @@ async fn tls_listener_serves_the_same_pages_and_drops_silent_connections() {
         ..HttpLimits::default()
     };
     let server = start_with_tls(limits, Some(Arc::new(config))).await;
-    // This connection has the only slot, and never begins its handshake.
+    // This connection occupies the only slot and never starts its handshake.
     let _silent = TcpStream::connect(server.address).await.unwrap();
 
     let mut roots = rustls::RootCertStore::empty();
@@ -206,7 +206,7 @@ async fn silent_connections_time_out_and_free_their_slots() {
     let mut silent = Vec::new();
     for _ in 0..limits.connections {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
-        // The response to the first request proves that the connection has a slot. The second request never ends.
+        // The first response proves that the connection holds a slot. The second request is left incomplete.
         stream
             .write_all(b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\nGET /")
             .await
@@ -220,7 +220,7 @@ async fn silent_connections_time_out_and_free_their_slots() {
     assert!(server.get("/healthz").await.starts_with("HTTP/1.1 200 "));
 }
 
-/// A response with parts of this size. It ends long after the connection's time.
+/// Returns a body that streams fixed-size chunks for `time`, followed by `end`.
 fn long_response(part_bytes: usize, time: Duration) -> Body {
     let began = Instant::now();
     let parts = stream::unfold(false, move |is_over| async move {

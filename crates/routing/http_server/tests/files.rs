@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// Paths for the upload and for the download of a file of 10 bytes.
+    /// Requests a slot for a 10-byte file and returns its PUT and GET paths.
     async fn slot(&self, name: &str, media_type: &str) -> (String, String) {
         let request = SlotRequest {
             account: self.juliet,
@@ -111,7 +111,7 @@ impl World {
         get
     }
 
-    /// Sends a request with these header lines.
+    /// Sends a raw HTTP request with additional header lines.
     async fn send(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let head = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
@@ -220,10 +220,10 @@ async fn a_file_is_sent_whole_in_parts_or_not_again() {
         assert!(answer.head.contains(line), "{headers}: {}", answer.head);
     }
     world.time.0.fetch_add(31 * 86_400 * SECOND, Ordering::SeqCst);
-    assert_eq!(world.send("GET", &get, &known, b"").await.status, 404, "it has expired");
+    assert_eq!(world.send("GET", &get, &known, b"").await.status, 404, "file should have expired");
 }
 
-/// The address works as it is, and the browser saves the file under its own name.
+/// The URL must work without further escaping, and browsers must save the file under its original, sanitized name.
 #[tokio::test]
 async fn a_file_with_any_name_comes_back_with_it() {
     let world = World::start().await;
@@ -261,14 +261,14 @@ async fn nothing_active_runs_at_the_address_of_the_server() {
         ("x.html", "text/html", "application/octet-stream"),
         ("x.svg", "image/svg+xml", "application/octet-stream"),
         ("x.pdf", "application/pdf", "application/pdf"),
-        // The client named no type.
+        // The client did not specify a type.
         ("x.html", "", "application/octet-stream"),
     ] {
         let get = world.uploaded(name, media_type).await;
         let answer = world.send("GET", &get, "", b"").await;
         assert!(answer.head.contains(&format!("content-type: {expected}")), "{answer:?}");
         assert!(answer.head.contains("content-disposition: attachment"), "{answer:?}");
-        // The name in the address cannot make another type of it.
+        // Changing the file name in the URL must not change how the file is served.
         let renamed = get.replace(name, "x.png");
         assert_eq!(world.send("GET", &renamed, "", b"").await.status, 404);
     }

@@ -1,4 +1,4 @@
-//! The interfaces to abuse prevention outside its stages, for the router, streams and services.
+//! Abuse prevention interfaces that the router, streams and services call outside the stage pipeline.
 
 use std::{any::Any, sync::Arc};
 
@@ -9,10 +9,10 @@ use storage::{LogId, StoredMessage};
 
 use crate::{Account, Context, Router};
 
-/// Receives signs of abuse, and enforces quotas on actions other than sending a stanza.
+/// Collects abuse signals and enforces quotas on actions other than sending a stanza.
 #[async_trait]
 pub trait AbuseControl: Any + Send + Sync {
-    /// Registers the handlers for requests of other nodes. Called once, by [`Router::new`].
+    /// Registers the RPC handlers that peers call. Called once, by [`Router::new`].
     fn register_rpc(&self, router: &Arc<Router>);
 
     /// See [`Router::note_excess`].
@@ -21,74 +21,77 @@ pub trait AbuseControl: Any + Send + Sync {
     /// See [`Context::count_room_if_young`].
     async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError>;
 
-    /// Releases or announces withheld messages, after the user has come online or an administrator has changed the
-    /// account.
+    /// Releases withheld messages or notifies the user of them. Called after the user comes online or an administrator
+    /// changes the account.
     async fn review_held(&self, router: &Arc<Router>, account: &Account);
 }
 
-/// The server's block list. It answers from memory.
+/// The server-wide blocklist. All lookups are served from memory.
 pub trait Blocklist: Send + Sync {
-    /// Whether a JID is blocked: itself, by its domain, or by a shared list.
+    /// Returns whether `jid` is blocked, either directly, by domain or by a shared list.
     #[must_use]
     fn blocks(&self, jid: &Jid) -> bool;
 
-    /// Whether streams with a normalised domain are refused. They are not if a JID there is exempt. Counts a refusal.
+    /// Returns whether to reject streams with the normalized `domain`, and counts the rejection. A domain with an
+    /// exempt JID is never rejected.
     #[must_use]
     fn refuses_domain(&self, domain: &str) -> bool;
 
-    /// Whether a stanza that waits must not be delivered, because its sender was blocked after it came. Errors and
-    /// unavailable presence are delivered: this server sends them in the name of blocked JIDs.
+    /// Returns whether a queued stanza must be discarded because its sender has since been blocked. Errors and
+    /// unavailable presence always pass, because this server sends them on behalf of blocked JIDs.
     #[must_use]
     fn refuses(&self, stanza: &Stanza) -> bool;
 
-    /// Like [`Self::refuses`], for a message in the log. One that its owner has received is never refused.
+    /// Like [`Self::refuses`], but for a stored message. Messages that were already delivered are never rejected.
     #[must_use]
     fn refuses_row(&self, row: &StoredMessage) -> bool;
 
-    /// Replaces the normalised domains that the settings block. The next refresh then removes their
-    /// occupants and presence.
+    /// Replaces the normalized domains that are blocked by configuration. The next refresh removes their occupants and
+    /// presence.
     fn set_configured(&self, domains: Vec<String>);
 
-    /// Whether a block may have removed this message from the log. A slow session then continues without it.
+    /// Returns whether blocking a sender may have deleted `row` from the log, in which case a slow session skips it.
     fn may_be_removed(&self, row: LogId) -> bool;
 }
 
 impl Router {
-    /// The implementation of abuse prevention.
+    /// Returns the installed abuse prevention extension.
     #[must_use]
     pub fn abuse_control(&self) -> &dyn AbuseControl {
         &*self.abuse_control
     }
 
-    /// The server's block list.
+    /// Returns the server-wide blocklist.
     #[must_use]
     pub fn blocklist(&self) -> &dyn Blocklist {
         &*self.blocklist
     }
 
-    /// Notes that a sender has hit a limit. Many of these cause a warning, so do not call it for ordinary waits.
-    /// Nor call it for a total that senders share: whoever is refused there need not have filled it.
+    /// Records that `sender` hit a limit.
+    ///
+    /// Repeated hits raise a warning, so do not call this for ordinary throttling. Do not call it for a limit shared
+    /// between senders either, since the rejected sender may not be the one that exhausted it.
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.abuse_control.note_excess(sender, limit);
     }
 }
 
 impl Context {
-    /// The server's block list.
+    /// Returns the server-wide blocklist.
     #[must_use]
     pub fn blocklist(&self) -> &dyn Blocklist {
         self.router.blocklist()
     }
 
-    /// Notes that a sender has hit a limit: [`Router::note_excess`].
+    /// Records that `sender` hit a limit. See [`Router::note_excess`].
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.router.note_excess(sender, limit);
     }
 
-    /// Counts a room that an account is about to create.
+    /// Counts a room that `account` is about to create against the quota for new accounts.
     ///
     /// # Errors
-    /// `policy-violation` if the account is young, and has created too many.
+    /// Returns `policy-violation` if the account is new and has created too many rooms.
     pub async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
         self.router.abuse_control.count_room_if_young(account).await
     }

@@ -1,4 +1,4 @@
-//! Validates logins when a session is bound or resumed, and closes sessions whose access has ended.
+//! Validates logins when a session is bound or resumed, and closes sessions whose access was revoked.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::{
     database_timeout::within_timeout, peers::frame::Frame, resync, unavailable,
 };
 
-/// Time for all nodes to write their messages. After it, the state of the archive needs a query of its own.
+/// Time allowed for all nodes to flush their messages at login. On timeout, the archive state takes a separate query.
 const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Ensures that every session is backed by a valid login.
@@ -40,7 +40,7 @@ impl AccessControl {
         }
     }
 
-    /// Refuses a session whose login is no longer valid.
+    /// Rejects a session whose login is no longer valid.
     pub(crate) async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
         match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
@@ -49,8 +49,8 @@ impl AccessControl {
         }
     }
 
-    /// Like [`Self::check_login`]. The same query reads what the session needs; `None` for a guest, and during an
-    /// outage of the database.
+    /// Like [`Self::check_login`], but also loads the session's initial data in the same query. Returns `None` for a
+    /// guest or during a database outage.
     pub(crate) async fn start_session(&self, session: &Session) -> Result<Option<SessionData>, StanzaError> {
         let account = &session.account;
         if account.is_anonymous {
@@ -58,13 +58,14 @@ impl AccessControl {
         }
         let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login)?;
         let (accounts, waiting_events) = (self.storage.accounts(), account.waiting_events());
-        // Without another session, nobody adds a message to the archive that this one would not get.
+        // As long as this is the account's only session, it receives every message that is added to the archive.
         let with_archive = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
                 timeout(COMPLETE_LOG_TIMEOUT, self.forwarder.complete_log()).await,
                 Ok(Ok(()))
             );
+
         let start = accounts.start_session(
             host,
             account.jid.as_str(),
@@ -95,7 +96,7 @@ impl AccessControl {
         }
     }
 
-    /// Refuses a session whose device was logged out after it authenticated. Usually this needs no query.
+    /// Rejects a session whose device was logged out after it authenticated. The common case needs no query.
     async fn check_device(&self, session: &Session, revocations_version: i64) -> Result<(), StanzaError> {
         if revocations_version <= session.client.revocations_version {
             return Ok(());
@@ -107,11 +108,11 @@ impl AccessControl {
         }
     }
 
-    /// Whether the login that binds or resumes a session is still valid: the host is served, the account exists, is not
-    /// locked and has the same password, and the device was not logged out.
+    /// Checks that the login used to bind or resume a session is still valid: the host is served, the account exists
+    /// and is unlocked, the password is unchanged, and the device has not been logged out.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn is_login_valid(&self, session: &Session, client: &ClientInfo) -> Result<bool, StorageError> {
         let account = &session.account;
         if account.is_anonymous {
@@ -135,9 +136,10 @@ impl AccessControl {
         Ok(stored.get(&id).is_some_and(|access| !session.is_device_revoked(access)))
     }
 
-    /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. For a bare JID also the streams that
-    /// have no resource yet. Keeps the local session whose generation is `spared`. Returns the number of sessions
-    /// closed on this node.
+    /// Closes the sessions matching `account` on all nodes, and returns the number closed on this node.
+    ///
+    /// A full JID matches one session. A bare JID matches all of the account's sessions, as well as its streams that
+    /// have not bound a resource yet. The local session with generation `spared` stays open.
     pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
         self.send_close(account, reason, false);
         self.close_here(account, reason, spared)
@@ -177,7 +179,7 @@ impl AccessControl {
             text: (!text.is_empty()).then(|| Cow::Owned(text.to_owned())),
             ..StreamError::new(condition)
         };
-        // The reason may be a new password, or a device that was logged out.
+        // The cause may be a password change or a device logout, either of which invalidates the cached login.
         if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
             self.storage.accounts().forget_login(host, localpart);
         }
@@ -187,18 +189,18 @@ impl AccessControl {
         }
     }
 
-    /// The account that a program wants to act for.
+    /// Looks up the account on whose behalf an API client or component wants to act.
     ///
     /// # Errors
-    /// `item-not-found` if there is no such account, `forbidden` if it is locked.
+    /// Returns `item-not-found` if the account does not exist, or `forbidden` if it is locked.
     pub async fn account_to_act_for(&self, jid: &Jid) -> Result<Arc<Account>, StanzaError> {
-        let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("there is no account {jid}"));
+        let missing = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
         let (local, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(missing)?;
         let found = within_timeout(self.storage.accounts().find(host, local)).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error))?;
         let found = found.ok_or_else(missing)?;
         if found.is_locked(self.storage.now()) || found.link.left_at.is_some() {
-            let text = format!("the account {jid} is locked");
+            let text = format!("account {jid} is locked");
             return Err(StanzaError::with_text(Condition::Forbidden, text));
         }
         Ok(self.accounts.get_or_insert(found.id, jid))
@@ -208,6 +210,6 @@ impl AccessControl {
 fn outdated_login() -> StanzaError {
     StanzaError::with_text(
         Condition::NotAuthorized,
-        "the account has changed since the login; log in again",
+        "the account has changed since you logged in; log in again",
     )
 }

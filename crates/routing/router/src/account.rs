@@ -1,4 +1,4 @@
-//! Local accounts, with their rosters and block lists in memory.
+//! The in-memory state of a local account, including its roster and blocklist.
 
 mod profile;
 mod registrations;
@@ -33,63 +33,63 @@ pub use profile::{Blocked, Contacts, Profile};
 pub use registrations::RegisteredRooms;
 pub use young::YoungLimits;
 
-/// An account of this server. All its sessions share one value.
+/// A local account. All of its sessions on this node share one instance.
 #[derive(Debug)]
 pub struct Account {
-    /// Never reused, not even for an account of the same name.
+    /// Database ID. Never reused, even if an account with the same name is created later.
     pub id: AccountId,
     /// Bare JID.
     pub jid: Jid,
-    /// A guest (SASL ANONYMOUS) or the self-test: without rows in the database, and gone with its session.
+    /// Whether this is a guest (SASL ANONYMOUS) or the self-test. Neither is stored, and neither outlives its session.
     pub is_anonymous: bool,
-    /// The server itself, which tests its services as a client.
+    /// Whether the server is using this account to test its own services as a client.
     pub is_self_test: bool,
-    /// Limits of a guest, or of an account that its user has registered. A login sets them.
+    /// Limits for a guest or a self-registered account, set at login.
     pub(crate) young: ArcSwapOption<YoungLimits>,
-    /// End of its youth, as a login or the database has told. `None` if neither was asked.
+    /// Time at which the account stops counting as new. `None` until a login or a database query has determined it.
     pub(crate) young_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
-    /// Addresses that the user has written to. Those of the database are added with the profile.
+    /// JIDs that the user has written to. Stored ones are merged in when the profile is loaded.
     pub(crate) correspondents: Arc<Correspondents>,
-    /// Rooms elsewhere that send their messages while the user is absent. They are read with the profile.
+    /// Remote rooms that deliver their messages even while the user has not joined. Loaded with the profile.
     pub registered_rooms: RegisteredRooms,
-    /// Allows one change at a time, so that memory and database change in the same order.
+    /// Serializes profile changes, so that they apply to memory and to the database in the same order.
     changing: tokio::sync::Mutex<()>,
-    /// Number of changes reported by other nodes, and its value when the profile was last read. It is noted before the
-    /// database is read, so that a change during the read causes another read.
+    /// Number of times the profile was invalidated, for example because a peer changed it.
     changes: AtomicU64,
+    /// Value of `changes` at the last load. Sampled before the query, so that a concurrent change forces another load.
     changes_read: AtomicU64,
-    /// Rows of the message log that were sent to live sessions and are not acknowledged yet.
+    /// Message log rows that were sent to live sessions and are not yet acknowledged.
     in_flight: Arc<InFlight>,
-    /// Last row that this node stored without a session for it; 0 if there is none.
+    /// The latest row that this node stored with no session to deliver it to, or 0 if there is none.
     last_waiting: AtomicI64,
-    /// Whether the log may have messages that are not in flight.
+    /// Whether the log may contain waiting messages, meaning undelivered ones that are not in flight.
     has_waiting: AtomicBool,
-    /// Number of times that the log may have got such a message, here or on another node.
+    /// Incremented whenever any node may have added a waiting message to the log.
     waiting_events: AtomicU32,
-    /// Whether the stored messages will be replayed later, because another node did not answer in time.
+    /// Whether a replay retry is scheduled because a peer did not respond in time.
     replay_scheduled: AtomicBool,
-    /// Informs other nodes of changes; `None` for guests.
+    /// Used to notify peers of changes. `None` for guests.
     cluster_state: Option<Arc<ClusterState>>,
-    /// Shared groups; `None` for guests, who are in no group.
+    /// Shared groups. `None` for guests, who cannot be group members.
     sharing: Option<Arc<Sharing>>,
     delivery_lock: tokio::sync::Mutex<()>,
     pushed: Arc<tokio::sync::Mutex<Option<i64>>>,
-    /// Number of [shared bytes](crate::INBOX_BYTES_SHARED) that the sessions' inboxes use.
+    /// The [shared bytes](crate::INBOX_BYTES_SHARED) currently used by the account's inboxes.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
-    /// Locked while a request of a session needs much memory.
+    /// Held while one of the account's sessions runs a memory-intensive request.
     pub(crate) large_request: tokio::sync::Mutex<()>,
-    /// Notifies authenticated streams without a resource, which are in no directory.
+    /// Wakes authenticated streams that have not bound a resource yet, and so are not in the directory.
     unbound_closed: Notify,
-    /// Credentials version below which the last notification closes them.
+    /// Minimum credentials version that an unbound stream needs in order to survive the latest wakeup.
     unbound_valid_from: AtomicI64,
 }
 
-/// Lock of an account's pushes: see [`Account::push_lock`].
+/// Guard that orders an account's roster and blocklist pushes. See [`Account::push_lock`].
 pub type PushLock = tokio::sync::OwnedMutexGuard<Option<i64>>;
 
 impl Account {
-    /// An account whose profile is not loaded yet.
+    /// Creates an account whose profile is not loaded yet.
     #[must_use]
     pub fn new(id: AccountId, jid: Jid) -> Self {
         Self {
@@ -128,7 +128,7 @@ impl Account {
         self
     }
 
-    /// Creates a guest. Nothing of it is stored, and its id belongs to no account.
+    /// Creates a guest account. It is never stored, and its ID matches no stored account.
     #[must_use]
     pub fn anonymous(jid: Jid) -> Self {
         let profile = Profile {
@@ -145,7 +145,7 @@ impl Account {
         }
     }
 
-    /// Creates the account for one session of the self-test. Nothing of it is stored.
+    /// Creates a temporary account for one self-test session.
     #[must_use]
     pub fn self_test(jid: Jid) -> Self {
         Self {
@@ -154,7 +154,7 @@ impl Account {
         }
     }
 
-    /// Whether anybody could have logged in to it.
+    /// Returns whether this is an anonymous account other than the self-test.
     #[must_use]
     pub fn is_guest(&self) -> bool {
         self.is_anonymous && !self.is_self_test
@@ -162,23 +162,23 @@ impl Account {
 
     #[cfg(test)]
     pub(crate) fn set_profile(&self, profile: Profile) {
-        self.profile.set(profile).expect("it is not loaded yet");
+        self.profile.set(profile).expect("profile should not be loaded yet");
     }
 
-    /// Roster and block list, loaded by the first call, and again after another node changed them.
+    /// Returns the profile, loading it on first use and reloading it after a peer has changed it.
     ///
     /// # Errors
-    /// If the database does not answer at the first call. Later calls return the data loaded before.
+    /// Fails if the database is unavailable for the initial load. A failed reload returns the stale profile instead.
     pub async fn profile(&self, storage: &Storage) -> Result<&Profile, StorageError> {
         match self.profile.get() {
             Some(profile) if self.is_fresh() => Ok(profile),
             Some(profile) => {
                 let reload = async {
-                    let _one_at_a_time = self.changing.lock().await;
+                    let _guard = self.changing.lock().await;
                     self.reload(profile, storage).await
                 };
                 if let Err(error) = within_timeout(reload).await {
-                    tracing::warn!(target: "router", %error, "could not reload a changed account; using the old data");
+                    tracing::warn!(target: "router", %error, "failed to reload changed account; using stale data");
                 }
                 Ok(profile)
             }
@@ -201,7 +201,7 @@ impl Account {
         self.changes.load(Ordering::Acquire) == self.changes_read.load(Ordering::Acquire)
     }
 
-    /// Reloads the profile if it is stale. The caller holds `changing`.
+    /// Reloads the profile if it is stale. The caller must hold `changing`.
     async fn reload(&self, profile: &Profile, storage: &Storage) -> Result<(), StorageError> {
         if self.is_fresh() {
             return Ok(());
@@ -212,8 +212,8 @@ impl Account {
         Ok(())
     }
 
-    /// Reloads the profile without making stanzas wait for the database. Returns the previous profile if its roster or
-    /// block list differs and no other node has reported a change.
+    /// Reloads the profile without blocking stanzas on the database. Returns the previous profile if the roster or
+    /// blocklist changed without a peer reporting it.
     pub(crate) async fn resync_profile(&self, storage: &Storage) -> Result<Option<Profile>, StorageError> {
         /// A change that is stuck in the database must not hold up the resync of other accounts.
         const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -231,12 +231,12 @@ impl Account {
         Ok(was_missed.then_some(before))
     }
 
-    /// Marks the profile as stale, because another node changed it.
+    /// Marks the profile as stale, so that the next access reloads it.
     pub(crate) fn invalidate_profile(&self) {
         self.changes.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Tells other nodes that this one changed the profile. Called after the commit.
+    /// Notifies peers that the profile changed. Must be called after the commit.
     fn notify_nodes(&self) {
         if let Some(cluster_state) = &self.cluster_state {
             cluster_state.send_all(&Frame::ProfileChanged {
@@ -245,29 +245,29 @@ impl Account {
         }
     }
 
-    /// Roster and block list, if they are loaded. The router loads them before it runs filters.
+    /// Returns the profile if it is loaded. The router always loads it before running filters.
     #[must_use]
     pub fn loaded(&self) -> Option<&Profile> {
         self.profile.get()
     }
 
-    /// Whether the account sees the presence of `bare`, by its own roster or by a shared group. No other code decides
-    /// this.
+    /// Returns whether the account sees the presence of `bare`, through its own roster or a shared group. This is the
+    /// only place where that is decided.
     #[must_use]
     pub fn sees(&self, bare: &str) -> bool {
         self.loaded().is_some_and(|profile| profile.contacts().sees(bare))
             || self.by_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare))
     }
 
-    /// Whether `bare` may see the account's presence, by the account's own roster or by a shared group. No other code
-    /// decides this.
+    /// Returns whether `bare` may see the account's presence, through the account's roster or a shared group. This is
+    /// the only place where that is decided.
     #[must_use]
     pub fn may_be_seen_by(&self, bare: &str) -> bool {
         self.loaded().is_some_and(|profile| profile.contacts().may_see(bare))
             || self.by_shared_groups(|sharing| sharing.sees(bare, self.jid.as_str()))
     }
 
-    /// Whether an address is a [contact](crate::Trust::Contact) of the account. Takes no lock for one in the roster.
+    /// Returns whether `bare` is a [contact](crate::Trust::Contact) of the account. Lock-free for JIDs in the roster.
     #[must_use]
     pub fn knows(&self, bare: &str) -> bool {
         let is_listed = |profile: &Profile| profile.contacts().get(bare).is_some_and(|item| item.listed);
@@ -278,7 +278,7 @@ impl Account {
             || self.by_shared_groups(|sharing| sharing.current().sees(own, bare) || sharing.sees(bare, own))
     }
 
-    /// Subscriptions between the account and `bare` that come from shared groups.
+    /// Returns the subscriptions that shared groups create between the account and `bare`.
     #[must_use]
     pub fn share(&self, bare: &str) -> Share {
         let sharing = self.sharing.as_ref();
@@ -287,14 +287,14 @@ impl Account {
         })
     }
 
-    /// Contacts that shared groups add to the account's roster.
+    /// Returns the contacts that shared groups add to the account's roster.
     #[must_use]
     pub fn shared_view(&self) -> View {
         let sharing = self.sharing.as_ref();
         sharing.map_or_else(View::default, |sharing| sharing.current().view(&self.jid))
     }
 
-    /// Fingerprint of the account's [`View`].
+    /// Returns the fingerprint of the account's [`View`].
     #[must_use]
     pub fn shared_fingerprint(&self) -> u64 {
         let sharing = self.sharing.as_ref();
@@ -305,10 +305,10 @@ impl Account {
         self.sharing.as_ref().is_some_and(|sharing| sees(sharing))
     }
 
-    /// Changes one contact, in the database and in memory. `decide` gets the current item.
+    /// Edits one roster item in the database and in memory. `decide` chooses the edit based on the current item.
     ///
     /// # Errors
-    /// As [`storage::Roster::edit`].
+    /// See [`storage::Roster::edit`].
     pub async fn edit_contact(
         &self,
         storage: &Storage,
@@ -317,7 +317,7 @@ impl Account {
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
     ) -> Result<RosterEdited, StorageError> {
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let edited = storage.roster().edit(self.id, jid.as_str(), quota, decide).await?;
         self.apply(profile, &edited, |items| {
             match &edited.after {
@@ -328,30 +328,30 @@ impl Account {
         Ok(edited)
     }
 
-    /// Removes a contact that clients see, in the database and in memory. `address` is the text of the stored item. The
-    /// item may be older than the present rules for addresses, which can refuse it.
+    /// Removes a client-visible roster item from the database and from memory. Takes the JID as a string, exactly as
+    /// stored, because an old item may be invalid under the current JID rules.
     ///
     /// # Errors
-    /// As [`storage::Roster::edit`].
+    /// See [`storage::Roster::edit`].
     pub async fn remove_contact(&self, storage: &Storage, address: &str) -> Result<RosterEdited, StorageError> {
         let decide = |item: Option<&RosterItem>| match item {
             Some(item) if item.listed => RosterEdit::Remove,
             _ => RosterEdit::Keep,
         };
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         let edited = storage.roster().edit(self.id, address, usize::MAX, decide).await?;
         self.apply(profile, &edited, |items| items.retain(|_, item| item.jid != address));
         Ok(edited)
     }
 
-    /// Makes a stored change of the roster in memory, too, and informs other nodes. The caller holds `changing`.
+    /// Applies a committed roster change in memory and notifies peers. The caller must hold `changing`.
     fn apply(&self, profile: &Profile, edited: &RosterEdited, change: impl FnOnce(&mut HashMap<Jid, Arc<RosterItem>>)) {
         if edited.before == edited.after {
             return;
         }
         let mut contacts = Contacts::clone(&profile.contacts.load());
-        // Another node may have written a version in between, which is not in memory.
+        // Keep the old version if a peer wrote an intermediate one that is not in memory yet.
         if contacts.version == edited.previous_version {
             contacts.version = edited.version;
         }
@@ -360,13 +360,13 @@ impl Account {
         self.notify_nodes();
     }
 
-    /// Adds addresses to the block list.
+    /// Adds JIDs to the blocklist.
     ///
     /// # Errors
-    /// As [`storage::Blocking::add`].
+    /// See [`storage::Blocking::add`].
     pub async fn block(&self, storage: &Storage, jids: &[Jid], quota: ListQuota) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         storage.blocking().add(self.id, jids, quota).await?;
         let mut blocked = Blocked::clone(&profile.blocked.load());
         blocked.jids.extend(jids.iter().cloned());
@@ -375,14 +375,13 @@ impl Account {
         Ok(())
     }
 
-    /// Removes these addresses from the block list, or all if there are none. They are texts as in
-    /// [`Blocked::addresses`].
+    /// Removes entries, as returned by [`Blocked::addresses`], from the blocklist. An empty slice clears the list.
     ///
     /// # Errors
-    /// As [`storage::Blocking::remove`].
+    /// See [`storage::Blocking::remove`].
     pub async fn unblock(&self, storage: &Storage, addresses: &[String]) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         self.reload(profile, storage).await?;
         let blocked = if addresses.is_empty() {
             storage.blocking().clear(self.id).await?;
@@ -396,31 +395,31 @@ impl Account {
         Ok(())
     }
 
-    /// Replaces the user's choice of messages to archive.
+    /// Replaces the user's archive preferences.
     ///
     /// # Errors
-    /// As [`storage::Archives::set_preferences`].
+    /// See [`storage::Archives::set_preferences`].
     pub async fn set_archive_preferences(
         &self,
         storage: &Storage,
         preferences: ArchivePreferences,
     ) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         storage.archives().set_preferences(self.id, &preferences).await?;
         profile.archive.store(Some(Arc::new(preferences)));
         self.notify_nodes();
         Ok(())
     }
 
-    /// Changes the push registrations: in the database by `change`, and then in memory. Returns whether they differ now.
+    /// Runs `change`, which updates the stored push registrations, then reloads them. Returns whether they changed.
     pub async fn change_push(
         &self,
         storage: &Storage,
         change: impl Future<Output = Result<(), StorageError>>,
     ) -> Result<bool, StorageError> {
         let profile = self.profile(storage).await?;
-        let _one_at_a_time = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         change.await?;
         let stored = storage.push_services().list(self.id).await.inspect_err(|_| {
             self.invalidate_profile();
@@ -433,31 +432,31 @@ impl Account {
         Ok(has_changed)
     }
 
-    /// Runs a change of data that is read with the profile, and informs other nodes.
+    /// Runs `change`, which updates data that is loaded with the profile, then notifies peers.
     pub async fn change_profile(
         &self,
         change: impl Future<Output = Result<(), StorageError>>,
     ) -> Result<(), StorageError> {
-        let _one_at_a_time = self.changing.lock().await;
-        // After an error, the database may have changed anyway.
+        let _guard = self.changing.lock().await;
+        // The change may have been committed even if it reports an error.
         let changed = change.await.inspect_err(|_| self.invalidate_profile());
         self.notify_nodes();
         changed
     }
 
-    /// Number and size of the stored messages that sessions have and have not acknowledged yet.
+    /// Returns the number and size of stored messages that were sent to sessions but not yet acknowledged.
     #[must_use]
     pub fn in_flight_usage(&self) -> LogUsage {
         self.in_flight.usage()
     }
 
-    /// Records that the message of this row is stored and no session has it.
+    /// Records that row `id` is stored but not held by any session.
     pub fn mark_waiting(&self, id: LogId) {
         self.last_waiting.fetch_max(id.raw(), Ordering::AcqRel);
         self.set_has_waiting(true);
     }
 
-    /// Whether there may be stored messages besides those of [`Self::in_flight_usage`].
+    /// Returns whether there may be stored messages beyond those counted by [`Self::in_flight_usage`].
     #[must_use]
     pub fn may_have_waiting(&self) -> bool {
         self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_duplicates()
@@ -474,12 +473,12 @@ impl Account {
         self.waiting_events.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Number that changes whenever the log may have got a message that no session has.
+    /// Returns a counter that changes whenever the log may have gained a message that no session holds.
     pub(crate) fn waiting_events(&self) -> u32 {
         self.waiting_events.load(Ordering::Acquire)
     }
 
-    /// The last row passed to [`Self::mark_waiting`], even if it was delivered since.
+    /// Returns the latest row passed to [`Self::mark_waiting`], even if it has since been delivered.
     pub(crate) fn last_waiting(&self) -> Option<LogId> {
         match self.last_waiting.load(Ordering::Acquire) {
             0 => None,
@@ -487,7 +486,7 @@ impl Account {
         }
     }
 
-    /// Sets whether a later replay is scheduled. Returns whether that changed.
+    /// Sets whether a replay retry is scheduled, and returns whether the flag changed.
     pub(crate) fn set_replay_scheduled(&self, is_scheduled: bool) -> bool {
         self.replay_scheduled.swap(is_scheduled, Ordering::AcqRel) != is_scheduled
     }
@@ -496,23 +495,24 @@ impl Account {
         &self.in_flight
     }
 
-    /// Locks the pushes of the account's roster and block list. Whoever changes one of them holds the lock until the
-    /// change is pushed, and whoever returns one until the answer is sent. So clients get everything in the order of the
-    /// commits. A holder must not wait for another account.
+    /// Acquires the lock that makes roster and blocklist pushes reach clients in commit order.
     ///
-    /// The value is the version of the roster up to which this node has pushed all changes; `None` if no session here
-    /// gets pushes.
+    /// Writers hold it until their change is pushed, and readers until their response is sent. The holder must not wait
+    /// on another account.
+    ///
+    /// The guarded value is the roster version up to which this node has pushed all changes, or `None` if no local
+    /// session receives pushes.
     pub async fn push_lock(&self) -> PushLock {
         self.pushed.clone().lock_owned().await
     }
 
-    /// Closes the authenticated streams that have no resource yet and whose credentials version is below `valid_from`.
+    /// Closes authenticated but unbound streams whose credentials version is below `valid_from`.
     pub(crate) fn close_unbound(&self, valid_from: i64) {
         self.unbound_valid_from.store(valid_from, Ordering::Release);
         self.unbound_closed.notify_waiters();
     }
 
-    /// Waits until an unbound stream that authenticated with this credentials version is to be closed.
+    /// Completes when an unbound stream that authenticated with `credentials_version` must close.
     pub async fn unbound_closed(&self, credentials_version: i64) {
         loop {
             self.unbound_closed.notified().await;
@@ -522,13 +522,13 @@ impl Account {
         }
     }
 
-    /// Locks the account's stored messages. Holders store messages, return them, or replay them to a session that
-    /// becomes available. Without the lock messages could be missed or change their order.
+    /// Acquires the lock on the account's stored messages. It must be held to store, give back or replay messages,
+    /// which could otherwise be missed or reordered.
     pub async fn delivery_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.delivery_lock.lock().await
     }
 
-    /// Rows that were sent to `node` and that it has not released, in order.
+    /// Returns the rows sent to `node` that it has not released yet, in ascending order.
     #[must_use]
     pub fn rows_sent_to(&self, node: u64) -> Vec<LogId> {
         self.in_flight.sent_to(node)

@@ -1,4 +1,4 @@
-//! Cache of local accounts: those with a session, and some used recently.
+//! Cache of local accounts. Accounts in use always stay cached, while unused ones are evicted in LRU order.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -17,15 +17,15 @@ use crate::{
     sharing::Sharing,
 };
 
-/// Accounts that are added at least between two removals of unused ones. A removal reads all accounts.
+/// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.
 const ADDED_MIN: usize = 100;
-/// With many accounts in memory, this part of their number is added between two removals: a twentieth.
+/// A large cache is swept each time it has grown by its size divided by this value.
 const ADDED_DIVISOR: usize = 20;
-/// Unused accounts together may have this many contacts and blocked addresses, times the capacity. Each entry takes about
-/// 350 bytes. Anybody can make the server load accounts by writing to them.
+/// Budget for the contacts and blocked JIDs of unused accounts, per unit of cache capacity. An entry takes about 350
+/// bytes, and any sender can make the server load an account by writing to it.
 const ENTRIES_PER_ACCOUNT: usize = 4;
 
-/// Creates all [`Account`] values, so that each account has one.
+/// Creates and caches [`Account`] values, ensuring a single instance per account.
 pub struct Accounts {
     storage: Storage,
     hosts: Arc<Hosts>,
@@ -36,21 +36,20 @@ pub struct Accounts {
     pub(crate) sources: OnceLock<Arc<dyn NewRecipients>>,
 }
 
-/// Accounts in memory.
 struct Cache {
-    /// By bare JID.
+    /// Keyed by bare JID.
     accounts: HashMap<Jid, Cached>,
-    /// Maximum number of accounts that are not in use, after a removal.
+    /// Maximum number of unused accounts that survive a sweep.
     capacity: usize,
-    /// Number of accounts at which unused ones are removed.
+    /// Cache size that triggers the next sweep.
     full_at: usize,
-    /// Number of all uses so far.
+    /// Logical clock, incremented on every access.
     uses: u64,
 }
 
 struct Cached {
     account: Arc<Account>,
-    /// Value of [`Cache::uses`] at the last use.
+    /// Value of [`Cache::uses`] at the last access.
     last_use: u64,
 }
 
@@ -83,13 +82,14 @@ impl Cache {
         self.accounts.insert(account.jid.clone(), cached);
     }
 
-    /// Removes accounts that are not in use, if there are too many or they are too large. Those that were used last stay.
+    /// Evicts unused accounts, least recently used first, until the rest fit both the capacity and the entry budget.
     fn remove_unused(&mut self) {
         let unused = self.accounts.values().filter(|cached| cached.is_unused());
         let mut unused: Vec<_> = unused
             .map(|cached| (Reverse(cached.last_use), cached.entries()))
             .collect();
         unused.sort_unstable();
+
         let mut entries = 0;
         let newest_removed = unused.iter().enumerate().find(|(newer, (_, own))| {
             entries += own;
@@ -104,7 +104,7 @@ impl Cache {
 }
 
 impl Cached {
-    /// An account with rows in flight is in use, too: other nodes report the acknowledgements of these rows here.
+    /// Returns whether the account can be evicted. Rows in flight prevent that, because peers will report their acks.
     fn is_unused(&self) -> bool {
         Arc::strong_count(&self.account) == 1 && self.account.in_flight().is_idle()
     }
@@ -134,15 +134,15 @@ impl Accounts {
         }
     }
 
-    /// The account of a JID at a local host; `None` if it does not exist.
+    /// Looks up the local account for `jid`, returning `None` if it does not exist.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn find(&self, jid: &Jid) -> Result<Option<Arc<Account>>, StorageError> {
         if let Some(account) = self.cached(jid.bare_str()) {
             return Ok(Some(account));
         }
-        // An account with a session on another node exists, so the database is not needed. Guests have the number 0.
+        // A session on a peer proves that the account exists, which saves a query. Guests have account ID 0.
         match self
             .cluster_state
             .remote_sessions
@@ -153,12 +153,13 @@ impl Accounts {
             Some(0) => return Ok(Some(Arc::new(Account::anonymous(jid.to_bare())))),
             Some(number) => {
                 let account = self.get_or_insert(AccountId::new(number), jid);
-                // The other node may not have noticed yet that the account was deleted.
+                // The account may have been deleted without the peer noticing yet.
                 self.resync.request(Changed::Access(account.id));
                 return Ok(Some(account));
             }
             None => {}
         }
+
         let (Some(local), Some(host)) = (jid.local(), self.hosts.id(jid.domain())) else {
             return Ok(None);
         };
@@ -166,13 +167,12 @@ impl Accounts {
         Ok(found.map(|row| self.get_or_insert(row.id, jid)))
     }
 
-    /// The account with this id and JID, created in memory if it is not there yet.
+    /// Returns the cached account with this ID and JID, inserting it if necessary.
     #[must_use]
     pub fn get_or_insert(&self, id: AccountId, jid: &Jid) -> Arc<Account> {
         let mut cached = self.cached.lock();
         if let Some(account) = cached.get(jid.bare_str()) {
-            // An account that was deleted and created again has a higher id. A login to the old one must not replace
-            // it.
+            // A recreated account has a higher ID, and must not be displaced by a login to its deleted predecessor.
             match account.id.cmp(&id) {
                 Ordering::Equal => return account,
                 Ordering::Greater => return Arc::new(self.create(id, jid)),
@@ -188,23 +188,23 @@ impl Accounts {
         Account::new(id, jid.to_bare()).with_cluster(self.cluster_state.clone(), self.sharing.clone())
     }
 
-    /// Removes the accounts of all hosts but these.
+    /// Evicts the accounts of every host for which `is_kept` returns `false`.
     pub(crate) fn retain_hosts(&self, is_kept: impl Fn(&str) -> bool) {
         self.cached.lock().accounts.retain(|jid, _| is_kept(jid.domain()));
     }
 
-    /// The account with this bare JID, if it is in memory.
+    /// Returns the account with this bare JID if it is cached.
     pub fn cached(&self, bare: &str) -> Option<Arc<Account>> {
         self.cached.lock().get(bare)
     }
 
-    /// All accounts in memory.
+    /// Returns all cached accounts.
     pub(crate) fn all(&self) -> Vec<Arc<Account>> {
         let cache = self.cached.lock();
         cache.accounts.values().map(|cached| cached.account.clone()).collect()
     }
 
-    /// Removes a deleted account, but not a newer one with the same name.
+    /// Evicts a deleted account, but not a newer one with the same name.
     pub(crate) fn evict(&self, deleted: &Account) {
         let accounts = &mut self.cached.lock().accounts;
         if accounts
@@ -215,19 +215,19 @@ impl Accounts {
         }
     }
 
-    /// Removes an account that was deleted, or changed in the database by other means.
+    /// Evicts an account from this node's cache after it was deleted or changed directly in the database.
     pub fn forget(&self, jid: &Jid) {
         self.cached.lock().accounts.remove(jid.bare_str());
     }
 
-    /// The limits of a sender, if it is young or a guest.
+    /// Returns the limits currently in force for a new account or a guest.
     pub fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
         let limits = account.young.load();
         let limits = limits.as_ref().filter(|it| self.storage.now() < it.until);
         limits.cloned()
     }
 
-    /// Whether the sender of a stanza is a young account. It has logged in, so this needs no database.
+    /// Returns whether `sender` is a new account. No query is needed, because the sender's login cached that state.
     pub fn is_young_sender(&self, sender: &Jid) -> bool {
         let account = self.cached(sender.bare_str());
         let until = account
@@ -236,7 +236,7 @@ impl Accounts {
         until.is_some_and(|until| self.storage.now() < until)
     }
 
-    /// Asks the database, because the account's sessions may be on other nodes.
+    /// Returns whether an account counts as new. Queries the database, since the user may have logged in on a peer.
     pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
         let origin = self.storage.accounts().origin(account.id).await?;
         let until = origin.and_then(|origin| origin.young_until);
@@ -244,7 +244,7 @@ impl Accounts {
         Ok(until.is_some_and(|until| self.storage.now() < until))
     }
 
-    /// Makes all nodes read the [profile](crate::Profile) of an account again, because it has changed in the database.
+    /// Makes all nodes reload an account's [profile](crate::Profile) after it has changed in the database.
     pub fn reload_profile(&self, account: &str) {
         if let Some(cached) = self.cached(account) {
             cached.invalidate_profile();
@@ -252,8 +252,7 @@ impl Accounts {
         self.cluster_state.send_all(&Frame::ProfileChanged { account });
     }
 
-    /// Drops cached data about an account on all nodes. To be called after the account was created or deleted, and the
-    /// change committed.
+    /// Evicts an account from the caches of all nodes. Call this after committing its creation or deletion.
     pub fn forget_account(&self, account: &Jid) {
         self.forget(account);
         let account = account.bare_str();
@@ -291,7 +290,7 @@ mod tests {
         for jid in ["user1@localhost", "user2@localhost"] {
             assert!(cache.accounts.contains_key(jid), "{jid}");
         }
-        assert!(cache.accounts.len() < 2 * ADDED_MIN, "the others were removed");
+        assert!(cache.accounts.len() < 2 * ADDED_MIN, "unused accounts should be evicted");
     }
 
     #[test]
@@ -316,7 +315,7 @@ mod tests {
             let account = account(number.try_into().unwrap());
             account.set_profile(Profile::of(Vec::new(), 0, &blocked, None));
             cache.insert(&account);
-            assert!(cache.get("user0@localhost").is_some(), "it is used all the time");
+            assert!(cache.get("user0@localhost").is_some(), "frequently used account should stay cached");
         }
         assert!(cache.accounts.len() <= 40 + ADDED_MIN);
         assert!(cache.get("user1@localhost").is_none());

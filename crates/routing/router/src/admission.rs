@@ -1,7 +1,8 @@
-//! Admission to the inbox of a session. A full inbox ends the session, so only trusted senders may fill it.
+//! Admission control for session inboxes. A full inbox closes the session, so only trusted senders may fill it.
 //!
-//! Each class of senders has a part of the inbox, and a sender that floods has a share of that. Messages that can be
-//! stored are not refused here. In a crowded inbox they get a row in the log, and so count against the account's quota.
+//! Each class of senders may use a fraction of the inbox, and a flooding sender is limited to a quota within that
+//! fraction. Storable messages are never rejected here. If the inbox is congested they are written to the message log,
+//! where they count against the account's storage quota.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -18,22 +19,22 @@ use crate::{
 
 const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
 const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
-/// Answers of strangers whom the client has asked. A flood of other strangers leaves room for them. But whoever was
-/// asked once can repeat the answer, so they must leave room for rooms.
+/// Responses from strangers that the client has queried. Above the stranger limits, so that a flood cannot crowd them
+/// out, but below the room limit, because an entity that was queried once can keep responding.
 const ANSWERS: Part = Part { free: 16, max: 20 };
-/// Large, because a room sends the presence of all its occupants at once.
+/// Generous, because a room sends the presence of all its occupants in one burst.
 const CONTACTS: Part = Part { free: 24, max: 30 };
-/// Messages of any room, and presence of a local one. A client that misses a message leaves the room.
+/// Messages from any room, and presence from local rooms. A client that misses a message is removed from the room.
 const ROOMS: Part = Part { free: 28, max: 28 };
 
 pub(crate) const INBOX: Limit = Limit {
     name: "sessions_inbox",
-    subject: "Stanzas that wait for a client and cannot be stored, such as presence",
+    subject: "Stanzas queued for a client that cannot be stored, such as presence",
     unit: Unit::Count,
     bounds: &[("session", Bound::Property("sessions.inbox_stanzas"))],
-    excess: "Remote strangers fill three eighths of it at most, local strangers half, answers of strangers five \
-             eighths, rooms seven eighths, and contacts nearly all. The same holds for its 4 MiB. Further stanzas of \
-             them are refused, and the session stays.",
+    excess: "Remote strangers can fill at most three eighths of the inbox, local strangers half, responses from \
+         strangers five eighths, rooms seven eighths, and contacts nearly all. The same fractions apply to its 4 \
+         MiB size limit. Further stanzas from these senders are rejected, and the session stays open.",
 };
 
 /// Divides each session's inbox between classes of senders.
@@ -58,13 +59,14 @@ impl Admission {
         }
     }
 
-    /// Decides whether a session gets a stanza that has no row in the message log.
+    /// Decides whether to queue a stanza that has no row in the message log for `session`.
     #[must_use]
     pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
         let size = stanza.size();
         if session.inbox.is_nearly_empty(size) {
             return FilterResult::Continue;
         }
+
         let sender = self.trust_policy.sender_of(&session.account, stanza);
         let part = match self.part_of(&sender, stanza) {
             None => return FilterResult::Continue,
@@ -74,10 +76,11 @@ impl Admission {
         let Err(full) = session.inbox.admit(part, self.share_of(&sender, stanza), size) else {
             return FilterResult::Continue;
         };
+
         INBOX.count_refusal();
         self.tracer.trace_session(session, stanza, crate::Step::InboxFull);
-        // A contact is refused only when the client is far behind, which need not be the contact's fault. And the client
-        // may have asked for an answer.
+        // Only blame strangers, and not for responses, which the client may have requested. A contact is rejected only
+        // when the client is far behind, which need not be the contact's fault.
         let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
         if sender.trust.is_stranger() && full == Full::Share && !is_answer {
             self.abuse_control.note_excess(&sender.jid, &INBOX);
@@ -85,8 +88,10 @@ impl Admission {
         refusal(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Refuse)
     }
 
-    /// Like [`Self::admit`], for a stanza that may be a message of a room. A client cannot see that it has missed one. So it
-    /// leaves the room, and is told why. It can enter again, and read the room's archive.
+    /// Like [`Self::admit`], but removes the client from the room if a groupchat message is dropped.
+    ///
+    /// The client could not detect the gap otherwise. It is notified of the reason, and can rejoin and catch up from
+    /// the room's archive.
     pub(crate) fn admit_or_leave(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
         if !self.device_hooks.is_wanted(session, stanza) {
             return FilterResult::Drop;
@@ -95,9 +100,13 @@ impl Admission {
         let is_missed = !decision.is_continue()
             && stanza.kind == Kind::Message(MessageType::Groupchat)
             && (stanza.has("body", ns::CLIENT) || stanza.has("subject", ns::CLIENT));
-        let Some(room) = stanza.from.as_ref().filter(|_| is_missed) else {
+        if !is_missed {
+        return decision;
+        }
+        let Some(room) = &stanza.from else {
             return decision;
         };
+
         let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
         for occupant in session.directed().into_iter().filter(is_in_room) {
             session.remove_directed(&occupant);
@@ -111,7 +120,7 @@ impl Admission {
         decision
     }
 
-    /// Marks a stored message if it is [of a stranger](Delivery::is_of_stranger).
+    /// Flags a stored message as coming [from a stranger](Delivery::is_of_stranger), unless the inbox is nearly empty.
     pub(crate) fn mark_stranger(&self, session: &Session, mut message: Delivery) -> Delivery {
         message.is_of_stranger = message.log_id.is_some()
             && !session.inbox.is_nearly_empty(message.stanza.size())
@@ -123,7 +132,7 @@ impl Admission {
         message
     }
 
-    /// Whether a message that can be stored exceeds what is free for its sender in a session's inbox.
+    /// Returns whether a storable message would push the session's inbox past the soft limit for its sender's class.
     pub(crate) fn is_crowded_for(&self, session: &Session, message: &Stanza, size: usize) -> bool {
         if session.inbox.is_nearly_empty(size) {
             return false;
@@ -133,7 +142,7 @@ impl Admission {
         session.inbox.is_crowded(part, size)
     }
 
-    /// The part of an inbox for a stanza; `None` if it may take all.
+    /// Returns the inbox limits that apply to a stanza, or `None` if it may use the whole inbox.
     fn part_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<Part> {
         match sender.trust {
             Trust::Trusted => None,
@@ -145,7 +154,7 @@ impl Admission {
         }
     }
 
-    /// Key of the share that a stanza is counted for.
+    /// Returns the key of the per-sender quota that a stanza is charged to.
     fn share_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> u64 {
         let mut hasher = DefaultHasher::new();
         match sender.trust {
@@ -156,11 +165,13 @@ impl Admission {
     }
 }
 
-/// Whether a room tells an occupant about themselves (XEP-0045 §7.2.2). Without that, a client does not know whether it
-/// is in the room.
+/// Returns whether the stanza is a MUC self-presence (XEP-0045 §7.2.2), which a client needs in order to know whether
+/// it is in the room.
 fn is_own_presence(stanza: &Stanza) -> bool {
-    let is_presence = matches!(stanza.kind, Kind::Presence(_));
-    let x = stanza.find("x", ns::MUC_USER).filter(|_| is_presence);
+    if !matches!(stanza.kind, Kind::Presence(_)) {
+    return false;
+    }
+    let x = stanza.find("x", ns::MUC_USER);
     x.is_some_and(|x| {
         x.to_element()
             .elements()
@@ -168,7 +179,7 @@ fn is_own_presence(stanza: &Stanza) -> bool {
     })
 }
 
-/// Tells a client that it is no longer this occupant of a room, for a technical reason (XEP-0045 §15.6).
+/// Builds the presence that notifies `occupant` of its removal from a room for technical reasons (XEP-0045 §15.6).
 pub fn removed_from_room(occupant: Jid) -> Stanza {
     let item = Element::new("item", ns::MUC_USER)
         .attr("affiliation", "none")
@@ -178,12 +189,12 @@ pub fn removed_from_room(occupant: Jid) -> Stanza {
     Stanza::presence(PresenceType::Unavailable).from(occupant).child(&x)
 }
 
-/// The error for the sender of a refused stanza, if it gets one.
+/// Returns the error to bounce a rejected stanza with, or `None` to drop it silently.
 fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
     match stanza.kind {
-        // A room may take an error for a sign that the occupant is gone.
+        // A room may treat an error as a sign that the occupant has left.
         Kind::Message(MessageType::Groupchat) | Kind::Presence(_) => None,
-        // As for an account that is offline: a stranger must not learn that it is not.
+        // Respond as if the account were offline, so that its presence does not leak to a stranger.
         Kind::Message(_) if trust.is_stranger() => {
             let has_text = expects_answer(stanza) && stanza.has("body", ns::CLIENT);
             has_text.then(|| match stanza.has("x", ns::MUC_USER) {
@@ -192,14 +203,14 @@ fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
             })
         }
         Kind::Message(_) | Kind::Iq(_) => expects_answer(stanza).then(|| {
-            let text = "too many stanzas wait for the recipient; try again later";
+            let text = "too many stanzas are queued for the recipient; try again later";
             StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
         }),
     }
 }
 
 impl Context {
-    /// Decides whether a session gets a stanza of somebody else: [`Admission::admit`].
+    /// Decides whether to queue a stanza from another entity for `session`. See [`Admission::admit`].
     #[must_use]
     pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
         self.router.admission.admit(session, stanza)

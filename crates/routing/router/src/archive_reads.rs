@@ -1,8 +1,8 @@
-//! Stored messages that a client reads from the archive (XEP-0313), or gets as copies (XEP-0280), before it is available.
+//! Tracks the stored messages that a client receives from the archive (XEP-0313) or as carbons (XEP-0280) before it
+//! becomes available.
 //!
-//! They wait in the log as offline messages, too. So they are left out when these are sent (XEP-0313 §6.1.1), and the
-//! client does not get them twice. A message that the archive does not keep is sent again: it would be lost with a copy
-//! that does not arrive.
+//! These messages are also in the offline queue, so offline delivery skips them to avoid duplicates (XEP-0313 §6.1.1).
+//! Unarchived messages are never skipped, because they would be lost if the carbon did not arrive.
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
@@ -10,31 +10,31 @@ use storage::LogId;
 
 use crate::Session;
 
-/// Maximum number of messages that one session remembers.
+/// Maximum number of messages tracked per session.
 const MESSAGES_MAX: usize = 1000;
 
-/// Messages that a client has read, or will read.
+/// The messages that a client has read, or will read, from the archive.
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveReads {
     read: HashSet<LogId>,
-    /// Messages that the client will read, because it has said so at the resource binding.
+    /// Messages that the client will fetch itself, as it indicated during resource binding.
     promised: Option<RangeInclusive<LogId>>,
 }
 
 impl Session {
-    /// Notes stored messages that the client has got from the archive or as copies, before it takes messages itself.
+    /// Records stored messages that the client received from the archive or as carbons before becoming available.
     pub fn note_archive_read(&self, rows: impl IntoIterator<Item = LogId>) {
         let mut reads = self.archive_reads.lock();
         let space = MESSAGES_MAX.saturating_sub(reads.read.len());
         reads.read.extend(rows.into_iter().take(space));
     }
 
-    /// Notes that the client will read these messages from the archive.
+    /// Records that the client will fetch `rows` from the archive.
     pub fn leave_to_archive(&self, rows: RangeInclusive<LogId>) {
         self.archive_reads.lock().promised = Some(rows);
     }
 
-    /// Whether the client gets this archived message from the archive, and not as an offline message.
+    /// Returns whether offline delivery should skip this archived message because the client reads it from the archive.
     #[must_use]
     pub fn reads_from_archive(&self, row: LogId) -> bool {
         let reads = self.archive_reads.lock();

@@ -1,4 +1,4 @@
-//! What a user must see. One rule for chats and rooms, by what the stanza is.
+//! Classifies which stanzas need the user's attention. The same content-based rule applies to chats and rooms.
 
 use protocol::{
     Child, IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns,
@@ -9,15 +9,17 @@ use crate::message_rules::{is_invitation, is_readable, is_second_hand};
 
 /// XEP-0166: calls and file transfers.
 const JINGLE: &str = "urn:xmpp:jingle:1";
-/// XEP-0095: file transfers of older clients.
+/// XEP-0095: legacy file transfers.
 const STREAM_INITIATION: &str = "http://jabber.org/protocol/si";
 /// XEP-0045 §8.6: form that asks a moderator for voice.
 const VOICE_REQUEST: &str = "http://jabber.org/protocol/muc#request";
 /// Elements that offer a file: XEP-0066 and XEP-0447.
 const FILES: [(&str, &str); 2] = [("x", "jabber:x:oob"), ("file-sharing", "urn:xmpp:sfs:0")];
 
-/// Whether the user must see a stanza now: a message of a person, an invitation, a call, a file or a contact request.
-/// The server cannot read encrypted messages, so all of them count. Copies and results of queries do not.
+/// Returns whether a stanza needs the user's immediate attention: a human-written message, an invitation, a call, a
+/// file or a subscription request.
+///
+/// All encrypted messages qualify, because the server cannot inspect them. Carbons and query results do not.
 #[must_use]
 pub fn must_see(stanza: &Stanza) -> bool {
     match stanza.kind {
@@ -31,7 +33,7 @@ pub fn must_see(stanza: &Stanza) -> bool {
     }
 }
 
-/// Whether a room says that a moderator has removed a message (XEP-0425). Its body is only for older clients.
+/// Returns whether this is a room's moderation notice (XEP-0425), whose body is only a fallback for older clients.
 fn is_moderation(message: &Stanza) -> bool {
     message.from.as_ref().is_some_and(Jid::is_bare) && retraction::find(message).is_some()
 }
@@ -39,7 +41,7 @@ fn is_moderation(message: &Stanza) -> bool {
 fn is_for_user(message: &Stanza, child: &Child) -> bool {
     match child.ns() {
         ns::CLIENT if child.name() == "body" => !child.text().is_empty(),
-        // XEP-0380 marks any encryption. OMEMO without a payload has the mark, too, and only exchanges keys.
+        // XEP-0380 marks every kind of encryption, including OMEMO key exchanges that carry no payload.
         ns::ENCRYPTION => message.children.iter().all(|child| child.name() != "encrypted"),
         ns::DATA_FORMS => {
             Form::parse(&child.to_element()).is_some_and(|form| form.get("FORM_TYPE") == Some(VOICE_REQUEST))
@@ -48,14 +50,16 @@ fn is_for_user(message: &Stanza, child: &Child) -> bool {
     }
 }
 
-/// Whether the payload of a request begins a call or a file transfer.
+/// Returns whether an IQ payload initiates a call or a file transfer.
 fn is_offer(child: &Child) -> bool {
     child.is("si", STREAM_INITIATION)
         || child.is("jingle", JINGLE) && child.attr("action").as_deref() == Some("session-initiate")
 }
 
-/// Whether a room sends a message from its history (XEP-0045 §7.2.14). The delay then names the room, or the author in
-/// older rooms. A client that sends late names nobody, and a server that is late names itself.
+/// Returns whether a message is part of a room's discussion history (XEP-0045 §7.2.14).
+///
+/// In history, the `from` attribute of `<delay/>` is the room, or the author in older implementations. A delay added by
+/// the sending client has no `from`, and one added by a server carries that server's domain.
 pub fn is_history(stanza: &Stanza) -> bool {
     let (Kind::Message(MessageType::Groupchat), Some(room)) = (stanza.kind, &stanza.from) else {
         return false;

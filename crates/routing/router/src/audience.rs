@@ -1,4 +1,4 @@
-//! Accounts that see each other's presence.
+//! Presence visibility between accounts, derived from rosters and shared groups.
 
 use std::collections::HashSet;
 
@@ -7,16 +7,16 @@ use protocol::Jid;
 use crate::{Account, Contacts, Context, Profile, SharingIndex};
 
 impl Context {
-    /// Accounts that see this account's presence: subscribed contacts, and accounts whose rosters show it by a shared
-    /// group. Blocked ones are left out.
+    /// Returns the JIDs that see this account's presence through a subscription or a shared group, excluding blocked
+    /// ones.
     #[must_use]
     pub fn watchers(&self, account: &Account) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
         self.audience(account, account.loaded(), Contacts::may_see, by_shared_groups)
     }
 
-    /// Accounts whose presence this account sees: contacts that it is subscribed to, and contacts from shared groups.
-    /// Blocked ones are left out.
+    /// Returns the JIDs whose presence this account sees through a subscription or a shared group, excluding blocked
+    /// ones.
     #[must_use]
     pub fn watched(&self, account: &Account) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watched(index, &account.jid);
@@ -44,7 +44,7 @@ impl Context {
         audience
     }
 
-    /// Like [`Self::watchers`], according to an earlier profile of the account.
+    /// Like [`Self::watchers`], but based on an earlier `profile` of the account.
     #[must_use]
     pub fn watchers_by(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);

@@ -1,8 +1,10 @@
-//! Sessions that become available, and the replay of stored messages to them.
+//! Makes sessions available and replays stored messages to them.
 //!
-//! Messages arrive in the order in which they were sent (RFC 6120 §10.1), those from the log included. So a session's
-//! new messages wait in its inbox (`inbox::held`) while it has not got all stored ones. It gets these in parts. When it
-//! has taken one part, it asks for the next. Meanwhile other clients of the account on this node get none of them.
+//! Messages must arrive in the order in which they were sent (RFC 6120 §10.1), including those from the log. New
+//! messages are therefore held in the session's inbox (`inbox::held`) until the replay is complete.
+//!
+//! Replay is paginated: the session requests the next page once it has consumed the previous one. Meanwhile, the
+//! account's other clients on this node receive no stored messages.
 
 use std::{
     cmp::Reverse,
@@ -18,23 +20,23 @@ use storage::{LogId, Storage};
 
 use crate::{Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::Remaining};
 
-/// Maximum time for which new messages wait because another node has not said which stored ones are free.
+/// Maximum time to hold new messages while waiting for a peer to report which stored ones are free to deliver.
 const UNKNOWN_MAX: Duration = Duration::from_secs(10);
 
-/// End of one part of a replay.
+/// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplayEnd {
-    /// The session has all messages that no other session has.
+    /// The session has received every message that no other session holds.
     Complete,
-    /// The part is full, and this is its last row. There may be more.
+    /// The page is full and ends with this row. More messages may follow.
     Partial(LogId),
-    /// Another node must answer first. The router repeats the replay.
+    /// A peer has yet to respond. The router retries the replay.
     Later,
-    /// The log cannot be read. The router repeats the replay.
+    /// The log could not be read. The router retries the replay.
     Failed,
 }
 
-/// Holds back new messages for a session until it is dropped.
+/// Guard that holds back a session's new messages until dropped.
 pub(crate) struct HeldMessages(Arc<Session>);
 
 impl HeldMessages {
@@ -51,7 +53,7 @@ impl Drop for HeldMessages {
 }
 
 impl Router {
-    /// Stores the session's available presence. Informs the features.
+    /// Stores the session's available presence and notifies the features.
     pub async fn make_available(self: &Arc<Self>, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
         let before = session.presence();
         if priority < 0 || session.takes_messages() {
@@ -61,6 +63,7 @@ impl Router {
                 .make_available_for_messages(self, session, presence, priority)
                 .await;
         }
+
         let cx = self.context();
         for feature in self.features().iter() {
             match &before {
@@ -85,7 +88,7 @@ pub struct Replayer {
     pub(crate) cluster_state: Arc<ClusterState>,
     pub(crate) forwarder: Arc<Forwarder>,
     features: Arc<Features>,
-    /// Whether the message log could be read at the last attempt.
+    /// Whether the last read of the message log succeeded.
     is_log_readable: AtomicBool,
 }
 
@@ -102,8 +105,7 @@ impl Replayer {
         }
     }
 
-    /// Makes a session available for messages. It gets the stored ones (XEP-0160 §2) before new ones, so that they stay
-    /// in order.
+    /// Makes a session available for messages, first replaying the stored ones (XEP-0160 §2) to preserve ordering.
     async fn make_available_for_messages(
         &self,
         router: &Arc<Router>,
@@ -118,21 +120,23 @@ impl Replayer {
         session.set_available(presence, priority);
     }
 
-    /// Sends a session the first messages of its account's log that no other session has. A session that has not taken
-    /// an earlier part, or has no connection, asks for them later. The caller holds the account's delivery lock.
+    /// Sends a session the first page of stored messages that no other session holds.
+    ///
+    /// If the session is disconnected or still consuming an earlier page, the replay is postponed until it requests
+    /// more. The caller must hold the account's delivery lock.
     pub(crate) async fn replay(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if !session.inbox.postpone_replay() {
             self.replay_part(router, session, None).await;
         }
     }
 
-    /// Sends a session the next part of the log, for which it has asked.
+    /// Handles a session's request for the next page of stored messages.
     pub(crate) async fn replay_next(&self, router: &Arc<Router>, session: &Arc<Session>) {
         let account = &session.account;
         {
             let _lock = account.delivery_lock().await;
             match session.inbox.remaining() {
-                // It asks again when its client is back.
+                // The session repeats the request when its client reconnects.
                 remaining if !session.stats.is_connected() => return session.inbox.set_remaining(remaining),
                 Remaining::Rows(after) if session.takes_messages() => {
                     return self.replay_part(router, session, after).await;
@@ -141,22 +145,23 @@ impl Replayer {
                 Remaining::Nothing | Remaining::Unknown => return,
             }
         }
-        // The client takes no messages any more. Other sessions get the rest.
+        // The client no longer accepts messages, so offer the rest to the other sessions.
         self.replay_again(router, account).await;
     }
 
-    /// Sends a session the part of the log after this row; `None`: from the beginning.
+    /// Replays the page that follows row `after`, or the first page if `after` is `None`.
     async fn replay_part(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
         let Some(feature) = self.features.ports().message_store.as_deref() else {
             return session.inbox.set_remaining(Remaining::Nothing);
         };
         if after.is_none() && self.has_other_reader(session) {
-            // For this session the replay is over, also for stanzas that wait for it.
+            // Treat the replay as complete for this session, which releases the stanzas waiting on it.
             session.replay_done_up_to(&session.begin_replay(None), None);
             session.set_replay_pending(false);
             return session.inbox.set_remaining(Remaining::Nothing);
         }
-        // While the log cannot be read, new messages do not wait for it.
+
+        // Do not hold up new messages while the log is unreadable.
         let _held = self
             .is_log_readable
             .load(Ordering::Relaxed)
@@ -167,6 +172,7 @@ impl Replayer {
             session.account.set_has_waiting(true);
         }
         self.is_log_readable.store(end != ReplayEnd::Failed, Ordering::Relaxed);
+
         session.set_replay_pending(matches!(end, ReplayEnd::Partial(_)));
         let is_new = session.inbox.remaining() != Remaining::Unknown;
         session.inbox.set_remaining(match end {
@@ -179,7 +185,7 @@ impl Replayer {
         }
     }
 
-    /// Whether another client of the account has got a part of the stored messages, and will ask for the others.
+    /// Returns whether another connected client of the account is partway through a replay.
     fn has_other_reader(&self, session: &Session) -> bool {
         let sessions = self.directory.sessions(session.account.jid.as_str());
         let mut others = sessions
@@ -188,8 +194,8 @@ impl Replayer {
         others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), Remaining::Rows(_)))
     }
 
-    /// Sends the stored messages to the account's session with the highest priority, and if that has just ended, to the
-    /// next. Those without a connection come last. The caller holds the account's delivery lock.
+    /// Replays stored messages to the account's highest-priority session, falling back to the next if it has just
+    /// ended. Disconnected sessions come last. The caller must hold the account's delivery lock.
     pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
         account.note_waiting_event();
         let mut sessions = self.directory.sessions(account.jid.as_str());
@@ -207,8 +213,8 @@ impl Replayer {
         others.iter().map(HeldMessages::of).collect()
     }
 
-    /// Gives rows back that a session had and whose messages its client has not got. The account's other sessions get
-    /// them; without one they stay stored.
+    /// Gives back rows that `session` held but its client never received. They are replayed to the account's other
+    /// sessions, or remain stored if there are none.
     pub(crate) async fn give_back(&self, router: &Arc<Router>, session: &Session, rows: &[LogId]) {
         rows.iter().for_each(|row| session.account.mark_waiting(*row));
         self.forwarder.unlock_messages(session, rows);
@@ -216,7 +222,7 @@ impl Replayer {
     }
 }
 
-/// Ends the wait of a session's new messages after [`UNKNOWN_MAX`].
+/// Releases a session's new messages if they are still waiting on a peer after [`UNKNOWN_MAX`].
 async fn limit_wait(session: Arc<Session>) {
     tokio::time::sleep(UNKNOWN_MAX).await;
     session.inbox.stop_waiting_for_answer();

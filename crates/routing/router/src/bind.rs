@@ -1,4 +1,4 @@
-//! Start of a session: resource binding (RFC 6120 §7), and conflicts.
+//! Resource binding (RFC 6120 §7) and the resolution of resource conflicts.
 
 use base::settings::{Slot, Value};
 use std::{sync::Arc, time::Duration};
@@ -9,18 +9,18 @@ use tokio::time::timeout;
 
 use crate::{Account, ClientInfo, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
 
-/// Policy for a resource that another session of the account has.
+/// Determines what happens when a client binds a resource that is already in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConflictPolicy {
-    /// The other session is closed.
+    /// Close the existing session.
     Kick,
-    /// The new session is refused.
+    /// Reject the new session.
     Refuse,
-    /// The new session is refused this many times, then the other one is closed.
+    /// Reject the new session this many times, then close the existing one.
     KickAfter(u32),
 }
 
-/// Openfire's numbers: how often a new session is refused before the old one is closed; −1 means always.
+/// Uses Openfire's encoding: the number of rejections before the existing session is closed, or −1 to always reject.
 impl Slot for ConflictPolicy {
     fn get(&self) -> Value {
         Value::Int(match self {
@@ -40,20 +40,21 @@ impl Slot for ConflictPolicy {
     }
 }
 
-/// Time that a displaced session has to end and to send its unavailable presence.
+/// Time allowed for a displaced session to end and send its unavailable presence.
 pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Attempts to bind when other clients compete for the same resource.
+/// Maximum number of bind attempts when clients race for the same resource.
 const ATTEMPTS_MAX: usize = 8;
 
 impl Router {
-    /// Binds a session of `account` to this full JID. If the account has the maximum number of sessions, the one that
-    /// has been without a connection for longest ends.
+    /// Binds a new session of `account` to the JID `full`. If the account is at its session limit, the session that has
+    /// been disconnected the longest is closed.
     ///
     /// # Errors
-    /// `conflict` if the policy keeps the session that has the resource, `resource-constraint` if the account has too
-    /// many sessions and all have a connection, `not-authorized` if the login is no longer valid: see
-    /// [`AccessControl::is_login_valid`](crate::AccessControl::is_login_valid).
+    /// - `conflict` if the resource is in use and `policy` keeps the existing session.
+    /// - `resource-constraint` if the account is at its session limit and all sessions are connected.
+    /// - `not-authorized` if the login is no longer valid. See
+    ///   [`AccessControl::is_login_valid`](crate::AccessControl::is_login_valid).
     pub async fn bind(
         self: &Arc<Self>,
         account: &Arc<Account>,
@@ -67,7 +68,7 @@ impl Router {
             let (holder, policy) = match binding.attempt().await {
                 Ok(()) => {
                     let session = binding.finish();
-                    // Its host may have been removed during the login.
+                    // The host may have been removed during login.
                     if !self.hosts().contains(session.jid.domain()) {
                         session.close(host_gone());
                     }
@@ -80,11 +81,12 @@ impl Router {
                     (suspended.ok_or_else(too_many_sessions)?, ConflictPolicy::Kick)
                 }
             };
-            // Nobody may close a session with a password that is no longer valid.
+
+            // A client with an outdated password must not be able to displace a session.
             if !std::mem::take(&mut binding.is_checked) {
                 self.access.check_login(&binding.session).await?;
             }
-            // After it closed a session, an attempt always follows, so that one of the competing clients gets the
+            // Only displace a session if another attempt will follow, so that one of the racing clients gets the
             // resource.
             if attempts_left == 0 || binding.session.inbox.is_closed() {
                 break;
@@ -99,14 +101,15 @@ impl Router {
         }
         Err(StanzaError::with_text(
             Condition::Conflict,
-            "several clients ask for this resource at the same moment",
+            "multiple clients are trying to bind this resource at the same time",
         ))
     }
 
-    /// Binds a session that this node adopts. Its account has had it before, so no limit applies.
+    /// Binds a session that this node is adopting. The session limit does not apply, because the session already
+    /// existed.
     ///
     /// # Errors
-    /// `conflict` if another session has its full JID, and those of [`Self::bind`].
+    /// Returns `conflict` if another session has the same full JID. See also [`Self::bind`].
     pub async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
         let mut binding = Binding::new(self, session.clone());
         match binding.reserve(usize::MAX).await {
@@ -118,22 +121,22 @@ impl Router {
     }
 }
 
-/// A session that is being bound. If that fails or is cancelled, dropping this value releases the resource.
+/// A bind in progress. If it fails or is canceled, dropping this value releases the resource.
 struct Binding<'a> {
     router: &'a Arc<Router>,
     session: Arc<Session>,
     is_reserved: bool,
     is_bound: bool,
-    /// Whether the last attempt has found the login valid.
+    /// Whether the last attempt validated the login.
     is_checked: bool,
-    /// Sessions of other nodes that have ended for this one. The cluster may report that a little later.
+    /// Remote sessions that this bind has displaced. The cluster may keep listing them for a short time.
     displaced: Vec<SessionEntry>,
 }
 
-/// Reason why an attempt to bind failed.
+/// The reason a bind attempt failed.
 enum BindFailure {
     Holder(Holder),
-    /// The account has the maximum number of sessions.
+    /// The account is at its session limit.
     TooMany,
     Refused(StanzaError),
 }
@@ -156,7 +159,7 @@ impl<'a> Binding<'a> {
         }
     }
 
-    /// Number of the account's other sessions on other nodes.
+    /// Counts the account's other sessions on peers.
     fn count_elsewhere(&self) -> usize {
         let (jid, remote_sessions) = (&self.session.jid, &self.router.cluster_state().remote_sessions);
         let elsewhere = remote_sessions.of(jid.bare_str());
@@ -167,7 +170,7 @@ impl<'a> Binding<'a> {
             .count()
     }
 
-    /// Reserves the resource, and informs the features.
+    /// Reserves the resource and notifies the features.
     async fn attempt(&mut self) -> Result<(), BindFailure> {
         let max = self.router.settings().sessions_per_account;
         let data = self.reserve(max.saturating_sub(self.count_elsewhere())).await?;
@@ -178,7 +181,7 @@ impl<'a> Binding<'a> {
         Ok(())
     }
 
-    /// Reserves the resource on this node, then on all nodes. The account may have `max` sessions on this node.
+    /// Reserves the resource locally, then cluster-wide. `max` limits the account's sessions on this node.
     async fn reserve(&mut self, max: usize) -> Result<Option<SessionData>, BindFailure> {
         let (router, session) = (self.router, &self.session);
         match router.directory().insert(session, max) {
@@ -186,22 +189,24 @@ impl<'a> Binding<'a> {
             Err(InsertError::TooMany) => return Err(BindFailure::TooMany),
             Err(InsertError::Conflict(other)) => return Err(BindFailure::Holder(Holder::Local(other))),
         }
-        // A change after this finds the session in the directory, and closes it.
+
+        // Validate the login after the insertion, so that any later revocation finds the session and closes it.
         let data = router.access.start_session(session).await.map_err(|refusal| {
             router.directory().remove(session);
             self.is_reserved = false;
-            // The account may have been deleted. Then messages for its name must not find it in memory.
+            // The account may have been deleted, in which case messages to its JID must not find it in the cache.
             if refusal.condition == Condition::NotAuthorized && !router.directory().has(session.account.jid.as_str()) {
                 router.accounts().forget(&session.account.jid);
             }
             BindFailure::Refused(refusal)
         })?;
         self.is_checked = true;
+
         if let Err(obstacle) = router.session_table.publish(session).await {
             router.directory().remove(session);
             self.is_reserved = false;
             if obstacle.is_err() {
-                // This node may have published it after it joined another group of nodes.
+                // The session may still have been published if this node joined a cluster in the meantime.
                 let peers = router.cluster_state().peers();
                 peers.withdraw(session.jid.clone(), session.generation).await;
             }
@@ -244,11 +249,11 @@ impl Drop for Binding<'_> {
     }
 }
 
-/// Closes a session whose resource another client wants. Returns whether it has ended.
+/// Closes a session whose resource another client wants, if `policy` allows. Returns whether it ended in time.
 pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<bool, StanzaError> {
     let is_kicked = match policy {
         ConflictPolicy::Kick => true,
-        // The phone itself is back, and could not resume its stream.
+        // The hibernating device itself has reconnected, but could not resume its stream.
         _ if other.is_asleep() => true,
         ConflictPolicy::Refuse => false,
         ConflictPolicy::KickAfter(refusals) => other.count_conflict() > refusals,
@@ -256,25 +261,25 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
     if !is_kicked {
         return Err(StanzaError::with_text(
             Condition::Conflict,
-            "another client of this account uses the resource",
+            "the resource is in use by another client of this account",
         ));
     }
     other.close(StreamError::with_text(
         StreamCondition::Conflict,
-        "a new session took over this resource",
+        "replaced by a new session with the same resource",
     ));
     let has_ended = timeout(DISPLACE_TIMEOUT, other.ended()).await.is_ok();
     if !has_ended {
-        tracing::warn!(target: "router", domain = other.jid.domain(), "a displaced session has not ended in time");
+        tracing::warn!(target: "router", domain = other.jid.domain(), "timed out waiting for displaced session to end");
     }
     Ok(has_ended)
 }
 
-/// Error for a binding that the cluster did not decide in time.
+/// Returns the error for a bind that the cluster did not confirm in time.
 pub(crate) fn cluster_unavailable() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "the cluster does not answer; try again later",
+        "the cluster is not responding; try again later",
     )
 }
 
@@ -282,7 +287,7 @@ fn too_many_sessions() -> StanzaError {
     let limit = protocol::Element::new("resource-limit-exceeded", "urn:xmpp:errors");
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "the account has the maximum number of sessions; close one first",
+        "the account has reached its session limit; close another session first",
     )
     .with_application(limit)
 }

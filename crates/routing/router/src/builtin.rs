@@ -1,4 +1,4 @@
-//! The stages that the router provides. Like all others, they run only where the list of stages names them.
+//! The router's built-in stages. Like any other stage, they only run if they are included in the stage list.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub use crate::{
     policy::{apply_policy, apply_policy_unless_blocked},
 };
 
-/// Dispatches the stanzas of the self-test directly, bypassing the remaining stages of this point.
+/// Dispatches self-test stanzas directly, bypassing the remaining stages at this point.
 pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) else {
         return Verdict::Continue;
@@ -29,13 +29,13 @@ pub fn sender_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Ve
     router.features().filter(Side::Sending, flow).into()
 }
 
-/// Remembers who learns the client's full JID from the stanza.
+/// Records the recipient if the stanza reveals the client's full JID to it.
 pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     note_recipient(flow);
     Verdict::Continue
 }
 
-/// Makes a stranger whom the user writes to count as a contact.
+/// Promotes a stranger to a contact when the user writes to them.
 pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     router.correspondents.note_correspondent(flow);
     Verdict::Continue
@@ -79,8 +79,8 @@ pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) ->
     result.into()
 }
 
-/// Refuses all that the self-test does not need. Its stanzas pass no filter, no rule and no archive, so they must not
-/// reach anybody else.
+/// Rejects any stanza that the self-test does not need. Its stanzas bypass filters, rules and archives, so they must
+/// not reach other users.
 fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result<(), StanzaError> {
     let is_allowed = match (stanza.kind, &stanza.to, &stanza.children[..]) {
         (Kind::Message(_), Some(to), _) => *to == sender.jid,
@@ -94,8 +94,10 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
     is_allowed.then_some(()).ok_or_else(|| Condition::Forbidden.into())
 }
 
-/// Notes who learns a client's full JID from its stanza. Subscriptions come from the bare JID, and the server itself
-/// answers IQs to other people's bare JIDs. The client's own server need not be remembered.
+/// Records the recipient if the stanza reveals the client's full JID to it.
+///
+/// Subscription stanzas do not, since they are sent from the bare JID. Nor do IQs to another user's bare JID, which the
+/// server handles. The client's own host is never recorded.
 fn note_recipient(flow: &Flow<'_>) {
     let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
         return;
@@ -114,8 +116,8 @@ fn note_recipient(flow: &Flow<'_>) {
     }
 }
 
-/// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the
-/// own account is archived and copied when it is received.
+/// Archives a message for its sender and sends carbons to the sender's other clients. Messages to the sender's own
+/// account are skipped, because they are archived and copied on receipt.
 fn keep_sent(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
     let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
         return Ok(());
@@ -124,17 +126,21 @@ fn keep_sent(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
     if to.bare_str() == account.jid.as_str() {
         return Ok(());
     }
+
     let is_archived = router
         .message_log
         .is_archived(account, &flow.stanza, LogDirection::Sent);
-    // Local accounts write the event when they take the message, and rooms have their own.
+    // For local accounts the event is emitted on delivery, and rooms emit their own events.
     let needs_event = router.storage().events().are_wanted(EventType::MessageSent)
         && !router.hosts().contains(to.domain())
         && !router.trust_policy.is_relay(to);
     let id = (is_archived || needs_event).then(|| router.storage().log().next_id());
-    let event = id.filter(|_| needs_event);
-    let event = event.and_then(|id| router.message_events.sent_event(&flow.stanza, id, None));
-    let row = id.filter(|_| is_archived);
+    let event = match id {
+    Some(id) if needs_event => router.message_events.sent_event(&flow.stanza, id, None),
+    _ => None,
+    };
+
+    let row = if is_archived { id } else { None };
     if let Some(row) = row {
         router
             .message_log

@@ -1,8 +1,11 @@
-//! XEP-0280: Message Carbons. Copies of messages for the account's other clients.
+//! Message Carbons (XEP-0280): copies of messages for the account's other clients.
 //!
-//! Copies of received messages go with the messages (`deliver`). They share the row in the message log, so that no
-//! client gets a message twice. Copies of sent messages have no row: the archive has the message. Copies of messages that
-//! wait for another client have none either: that client gets the message even if all others have acknowledged a copy.
+//! Carbons of received messages are sent along with the original (see `deliver`) and share its message log row, so that
+//! no client receives a message twice. Two kinds of carbons have no row:
+//!
+//! - Carbons of sent messages, since the archive has the original.
+//! - Carbons of messages in the offline queue, since the original must still be delivered even if every carbon is
+//!   acknowledged.
 
 use std::{
     collections::VecDeque,
@@ -31,15 +34,16 @@ use crate::{
     },
 };
 
-/// Maximum number of messages that one session remembers.
+/// Maximum number of carbon-copied messages tracked per session.
 const COPIED_MAX: usize = 32;
 
-/// Messages of a client of which others have copies. An error that answers one of them is copied, too (§6.1).
+/// Fingerprints of the recent messages from a client that were carbon-copied. Error replies to them must be copied as
+/// well (§6.1).
 #[derive(Debug, Default)]
 pub(crate) struct CopiedMessages(VecDeque<u64>);
 
 impl CopiedMessages {
-    /// Remembers a message, and forgets the oldest one if there are too many.
+    /// Records a message, evicting the oldest one if the list is full.
     fn add(&mut self, to: &Jid, id: Option<&str>) {
         if self.0.len() >= COPIED_MAX {
             self.0.pop_front();
@@ -59,17 +63,16 @@ fn fingerprint(other: &Jid, id: Option<&str>) -> u64 {
     hasher.finish()
 }
 
-/// Clients that get a copy.
+/// The sessions that receive a carbon.
 #[derive(Default)]
 pub(crate) struct CarbonRecipients {
     pub(crate) local: Sessions,
-    /// Those on other nodes, sorted by node.
+    /// Sessions on peers, sorted by node.
     pub(crate) remote: Entries,
 }
 
 impl CarbonRecipients {
-    /// Those of an account's sessions that want copies and for which `is_left_out` is false. It gets the full JID and
-    /// the priority.
+    /// Selects the sessions that have carbons enabled, except those whose full JID and priority match the predicate.
     pub(crate) fn among(
         sessions: &Sessions,
         entries: &Entries,
@@ -96,7 +99,7 @@ impl CarbonRecipients {
     }
 }
 
-/// Whether the account's other clients get copies of a message that was sent to `session`, or to the whole account.
+/// Returns whether to carbon-copy a message addressed to `session`, or to the whole account if `session` is `None`.
 pub(crate) fn is_copied(stanza: &Stanza, session: Option<&Session>) -> bool {
     match (stanza.kind, session) {
         (Kind::Message(MessageType::Error), Some(session)) => session.copied.lock().is_answered_by(stanza),
@@ -104,7 +107,7 @@ pub(crate) fn is_copied(stanza: &Stanza, session: Option<&Session>) -> bool {
     }
 }
 
-/// Row of the message of which this is a copy, if that message waits in the log.
+/// Returns the row of the original message inside a received carbon, if the original is waiting in the log.
 pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
     if !copy.has("received", ns::CARBONS) {
         return None;
@@ -113,7 +116,8 @@ pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
     StanzaId::find(&message, copy.from.as_ref()?)?.id.parse().ok()
 }
 
-/// The form in which a session gets a message from the log: a copy, if the message was sent to another client.
+/// Prepares a stored message for `session`, wrapping it in a carbon if it was addressed to another resource and the
+/// session has carbons enabled.
 pub(crate) fn for_session(session: &Session, message: Stanza) -> Stanza {
     let is_for_other = message
         .to
@@ -149,7 +153,7 @@ impl Carbons {
         }
     }
 
-    /// Sends copies of a message from a client to the account's other clients. `row` is that of the account's archive.
+    /// Copies an outgoing message to the sender's other clients. `row` is the message's row in the sender's archive.
     pub(crate) fn copy_sent(&self, router: &Arc<Router>, session: &Session, message: &Stanza, row: Option<LogId>) {
         if let Some(to) = &message.to
             && should_copy(message, Carbon::Sent)
@@ -159,15 +163,15 @@ impl Carbons {
         }
     }
 
-    /// Sends copies of an error to the account's other clients, if they have a copy of the message that it answers.
+    /// Copies an error to the account's other clients if they received a carbon of the message that caused it.
     pub(crate) fn copy_error(&self, router: &Arc<Router>, session: &Session, error: &Stanza) {
         if is_copied(error, Some(session)) {
             self.copy_to_others(router, session, Carbon::Received, error, None);
         }
     }
 
-    /// Sends copies of a message that no client takes, because all have a negative priority or none (§6.1). `row` is that
-    /// of the message, if it waits in the log.
+    /// Sends carbons of a message that was not delivered because every client is unavailable or has a negative priority
+    /// (§6.1). `row` is the message's row if it was stored offline.
     pub(crate) async fn copy_waiting(
         &self,
         router: &Arc<Router>,
@@ -179,7 +183,7 @@ impl Carbons {
         if !is_copied || !self.session_table.has_sessions(&account.jid) {
             return;
         }
-        // A client that has become available meanwhile has got the message itself.
+        // Exclude clients that have become available in the meantime, because they received the original.
         let _lock = account.delivery_lock().await;
         let sender = flow.sender.map(|sender| &sender.jid);
         let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
@@ -189,7 +193,7 @@ impl Carbons {
         carbons.remote.iter().for_each(|entry| flow.note_reached(&entry.jid));
     }
 
-    /// Sends copies to the account's other clients. Returns whether there are any.
+    /// Sends carbons to the account's other clients, and returns whether there were any recipients.
     fn copy_to_others(
         &self,
         router: &Arc<Router>,
@@ -204,8 +208,8 @@ impl Carbons {
         !carbons.is_empty()
     }
 
-    /// Sends copies to the account's clients for which `is_left_out` is false; each other node gets one. Returns these
-    /// clients.
+    /// Sends carbons to the account's clients, except those matching the predicate, using one frame per peer. Returns
+    /// the recipients.
     fn copy_to_devices(
         &self,
         router: &Arc<Router>,
@@ -223,6 +227,7 @@ impl Carbons {
         if recipients.is_empty() {
             return recipients;
         }
+
         let copy = copy_with_id(account, direction, message, row);
         let trace = Some(self.tracer.trace_for(account, message));
         for session in &recipients.local {
@@ -236,10 +241,11 @@ impl Carbons {
                 .tracer
                 .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
             if let Err(refused) = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
-                // The session may just have moved to another node.
+                // The session may have just moved to another node.
                 self.forwarder.send_to_session(session, *refused.into_delivery().stanza);
             }
         }
+
         let stanza = frame::bytes(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
@@ -250,7 +256,7 @@ impl Carbons {
     }
 }
 
-/// Copy of a message, with the stanza ID that its row gives it.
+/// Builds a carbon of `message`, including the stanza ID derived from `row`.
 fn copy_with_id(account: &Account, direction: Carbon, message: &Stanza, row: Option<LogId>) -> Stanza {
     let Some(row) = row else {
         return direction.of(message, &account.jid);
@@ -260,7 +266,7 @@ fn copy_with_id(account: &Account, direction: Carbon, message: &Stanza, row: Opt
     direction.of(&message, &account.jid)
 }
 
-/// Sessions of one node as a frame names them.
+/// Converts one node's session entries to frame targets.
 pub(crate) fn targets(entries: &[Arc<SessionEntry>]) -> Vec<Target<'_>> {
     let targets = entries.iter().map(|entry| Target {
         jid: entry.jid.as_str(),

@@ -1,4 +1,4 @@
-//! The part of the server that features and services use.
+//! The server API for features and services.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -15,7 +15,7 @@ use crate::{
     directory::Sessions, unavailable,
 };
 
-/// Handle for features and services: storage, sessions, and sending stanzas. Clones are cheap.
+/// A handle through which features and services access storage and sessions, and send stanzas. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
     pub(crate) router: Arc<Router>,
@@ -25,69 +25,70 @@ pub struct Context {
 
 /// Storage, domains and features.
 impl Context {
-    /// The router, for extensions that provide stages or hooks. Features should prefer the methods of this handle.
+    /// Returns the router, for extensions that provide stages or hooks. Features should prefer this handle's methods.
     #[must_use]
     pub fn router(&self) -> &Arc<Router> {
         &self.router
     }
 
-    /// The database.
+    /// Returns the database handle.
     #[must_use]
     pub fn storage(&self) -> &Storage {
         self.router.storage()
     }
 
-    /// The domains whose accounts are served here.
+    /// Returns the table of virtual hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         self.router.hosts()
     }
 
-    /// Like [`Self::hosts`], to keep. Filters have no context.
+    /// Like [`Self::hosts`], but returns an owned handle for use in filters, which have no context.
     #[must_use]
     pub fn shared_hosts(&self) -> Arc<Hosts> {
         self.router.hosts.clone()
     }
 
-    /// Records delivery traces.
+    /// Returns the recorder of delivery traces.
     #[must_use]
     pub fn tracer(&self) -> &Tracer {
         &self.router.tracer
     }
 
-    /// Classifies senders as trusted, contacts or strangers.
+    /// Returns the policy that classifies senders as trusted, contacts or strangers.
     #[must_use]
     pub fn trust_policy(&self) -> &TrustPolicy {
         &self.router.trust_policy
     }
 
-    /// The features of this server.
+    /// Returns the installed features.
     #[must_use]
     pub fn features(&self) -> &Features {
         self.router.features()
     }
 
-    /// Services at domains of their own, with their domains, sorted.
+    /// Returns the registered services with their domains, sorted by domain.
     #[must_use]
     pub fn services(&self) -> Vec<(String, Arc<dyn Service>)> {
         self.router.services().list()
     }
 
-    /// Gives a domain to a service of this node, until the registration is dropped.
+    /// Routes `domain` to a service on this node until the returned registration is dropped.
     ///
     /// # Errors
-    /// If the domain is a host, or another service has it.
+    /// Fails if the domain is a host or is registered to another service.
     pub fn register(&self, domain: &str, service: Arc<dyn Service>) -> Result<Registration, DomainTaken> {
         self.router.services().register(domain, service)
     }
 
-    /// Waits until there is room for a long answer to somebody who is no client of this server:
+    /// Waits for the capacity to send a large response to a recipient that is not a local client. See
     /// [`Service::reserve_answer`].
     pub async fn reserve_answer(&self, from: &Jid, to: &Jid) -> Option<AnswerPermit> {
         self.router.services().find(to.domain())?.reserve_answer(from, to).await
     }
 
-    /// Waits until the stanzas for somebody who is no client of this server have left it: [`Service::wait_until_sent`].
+    /// Waits until the stanzas queued for a recipient that is not a local client have been sent. See
+    /// [`Service::wait_until_sent`].
     pub async fn wait_until_sent(&self, from: &Jid, to: &Jid) -> bool {
         match self.router.services().find(to.domain()) {
             Some(service) => service.wait_until_sent(from, to).await,
@@ -95,30 +96,30 @@ impl Context {
         }
     }
 
-    /// Calls [`Service::withdraw_removal`] of the occupant's service on this node.
+    /// Calls [`Service::withdraw_removal`] on the service that handles the occupant's domain on this node.
     pub fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
         if let Some(service) = self.router.services().find(occupant.domain()) {
             service.withdraw_removal(room, occupant);
         }
     }
 
-    /// Runs a task for a feature. [`Router::settled`] waits for it.
+    /// Spawns a background task that [`Router::settled`] waits for.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.router.cluster_state().spawn(work);
     }
 
-    /// The local account with this bare JID.
+    /// Looks up a local account by bare JID.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn find_account(&self, bare: &Jid) -> Result<Option<Arc<Account>>, StorageError> {
         self.router.accounts().find(bare).await
     }
 
-    /// Whether the local account with this bare JID has blocked somebody. Without such an account, nobody has.
+    /// Returns whether the local account `bare` has blocked `other`, or `false` if the account does not exist.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn has_blocked(&self, bare: &Jid, other: &Jid) -> Result<bool, StorageError> {
         let Some(account) = self.find_account(bare).await? else {
             return Ok(false);
@@ -128,11 +129,11 @@ impl Context {
         Ok(blocked.matches(other))
     }
 
-    /// Returns those of these bare JIDs whose local accounts have blocked somebody. For many accounts this costs much less
-    /// than [`Self::has_blocked`].
+    /// Returns the local accounts among the bare JIDs in `accounts` that have blocked `other`. Much cheaper than
+    /// calling [`Self::has_blocked`] for each of them.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn find_blocking(&self, accounts: &[Jid], other: &Jid) -> Result<HashSet<Jid>, StorageError> {
         let resource = other.resource().map(|resource| format!("/{resource}"));
         let of_domain = format!("{}{}", other.domain(), resource.unwrap_or_default());
@@ -141,6 +142,7 @@ impl Context {
         for account in accounts {
             by_domain.entry(account.domain()).or_default().extend(account.local());
         }
+
         let mut found = HashSet::new();
         for (domain, localparts) in by_domain {
             let Some(host) = self.hosts().id(domain) else { continue };
@@ -154,20 +156,20 @@ impl Context {
         Ok(found)
     }
 
-    /// Logs that the database failed to do `what`, and returns the error for the stanza that needed it.
+    /// Logs that the database operation `what` failed, and returns the stanza error to respond with.
     #[must_use]
     pub fn unavailable(&self, what: &str, error: &StorageError) -> StanzaError {
         unavailable(what, error)
     }
 }
 
-/// The message log, for the feature that stores messages.
+/// Message log access for the offline storage feature.
 impl Context {
-    /// Adds a message that no session takes to the log of its recipient, and returns its row. Settles its guard when
-    /// the row is in the database.
+    /// Appends an undelivered message to the recipient's log and returns its row. The message's ack guard is settled
+    /// once the row is committed.
     ///
     /// # Errors
-    /// `resource-constraint` if too many messages wait for the database.
+    /// Returns `resource-constraint` if the write queue is full.
     pub fn append(&self, account: &Account, message: UndeliveredMessage) -> Result<LogId, StanzaError> {
         let (router, stanza) = (&self.router, &message.stanza);
         let id = router.storage().log().next_id();
@@ -190,12 +192,13 @@ impl Context {
         Ok(id)
     }
 
-    /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
-    /// caller must pass each locked row to the session, or return it with [`Context::unlock_messages`]. Other rows are
-    /// returned as `None`.
+    /// Reads the next rows from the log of the session's account, in order, and locks those that are not in flight.
+    ///
+    /// Rows that were not locked are paired with `None`. The caller must either deliver each locked row to the session
+    /// or release it with [`Context::unlock_messages`].
     ///
     /// # Errors
-    /// If the database does not answer, or if it is not known yet which rows are free. The router then repeats the
+    /// Fails if the database is unavailable or it is not yet known which rows are free. The router then retries the
     /// replay.
     pub async fn lock_messages(
         &self,
@@ -205,21 +208,22 @@ impl Context {
         self.router.replayer.lock_messages(&self.router, session, cursor).await
     }
 
-    /// Waits until all messages that anybody has received or sent so far are in the log:
+    /// Waits until every message sent or received so far is committed to the log. See
     /// [`Forwarder::complete_log`](crate::Forwarder::complete_log).
     ///
     /// # Errors
-    /// If the database or another node does not answer.
+    /// Fails if the database or a peer does not respond.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
         self.router.forwarder.complete_log().await
     }
 
-    /// Returns rows that were locked for a session and not passed to it.
+    /// Releases rows that were locked for a session but not delivered to it.
     pub fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
         self.router.forwarder.unlock_messages(session, rows);
     }
 
-    /// Sends the stored messages to the account's sessions on all nodes, because there are new ones that no session has.
+    /// Triggers a replay to the account's sessions on all nodes. Call this after storing messages that no session
+    /// holds.
     pub async fn replay_again(&self, account: &Account) {
         self.router.replayer.replay_again(&self.router, account).await;
     }
@@ -227,19 +231,19 @@ impl Context {
 
 /// Sessions.
 impl Context {
-    /// All bound resources of the account, on any node.
+    /// Returns the account's bound resources across all nodes.
     #[must_use]
     pub fn resources(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
         self.router.session_table.resources(account)
     }
 
-    /// The account's sessions on this node. Use [`Self::resources`] to decide anything about the account as a whole.
+    /// Returns the account's sessions on this node. Use [`Self::resources`] for decisions about the account as a whole.
     #[must_use]
     pub fn local_sessions(&self, account: &Jid) -> Sessions {
         self.router.directory().sessions(account.bare_str())
     }
 
-    /// Every session on this node, except those of the self-test.
+    /// Returns all sessions on this node, excluding the self-test.
     #[must_use]
     pub fn all_local_sessions(&self) -> Vec<Arc<Session>> {
         let mut sessions = self.router.directory().all();
@@ -247,24 +251,24 @@ impl Context {
         sessions
     }
 
-    /// Whether the account has a session, on any node.
+    /// Returns whether the account has a session on any node.
     #[must_use]
     pub fn has_sessions(&self, account: &Jid) -> bool {
         self.router.session_table.has_sessions(account)
     }
 
-    /// Whether a session has this full JID, on any node.
+    /// Returns whether this full JID is bound on any node.
     #[must_use]
     pub fn is_bound(&self, full: &Jid) -> bool {
         self.router.session_table.is_bound(full)
     }
 
-    /// Makes a session available. Stored messages are sent to it before new ones.
+    /// Makes a session available, delivering its stored messages ahead of new ones.
     pub async fn make_available(&self, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
         self.router.make_available(session, presence, priority).await;
     }
 
-    /// Makes a committed revocation take effect at once:
+    /// Enforces a committed revocation immediately. See
     /// [`AccessControl::access_changed`](crate::AccessControl::access_changed).
     pub async fn access_changed(&self, account: &Account, spared: Option<u64>) {
         self.router
@@ -273,51 +277,52 @@ impl Context {
             .await;
     }
 
-    /// Prepares the deletion of an account: features clean up, and its sessions are closed.
+    /// Prepares an account for deletion by letting features clean up and closing its sessions.
     pub async fn prepare_account_deletion(&self, account: &Arc<Account>) {
         self.router.prepare_account_deletion(account).await;
     }
 
-    /// Removes an account that was deleted or created from the caches of all nodes. Call it after the commit.
+    /// Evicts an account from the caches of all nodes. Call this after committing its creation or deletion.
     pub fn forget_account(&self, account: &Jid) {
         self.router.accounts.forget_account(account);
     }
 }
 
-/// Nodes of the cluster, for services.
+/// Cluster access for services.
 impl Context {
-    /// ID of this node. It changes when the node joins a cluster.
+    /// Returns this node's ID, which changes whenever the node joins a cluster.
     #[must_use]
     pub fn node(&self) -> u64 {
         self.router.cluster_state().me()
     }
 
-    /// All other live nodes; none outside a cluster.
+    /// Returns the IDs of all live peers. Empty on a standalone node.
     #[must_use]
     pub fn nodes(&self) -> Vec<u64> {
         self.router.cluster_state().peers().nodes()
     }
 
-    /// Whether this node is in a cluster, and no live node has a smaller ID. It does what all nodes learn of, and one is
-    /// enough for.
+    /// Returns whether this node is clustered and has the lowest ID of all live nodes. Used to pick a single node to
+    /// act on an event that every node observes.
     #[must_use]
     pub fn is_first_node(&self) -> bool {
         !self.is_standalone() && self.nodes().iter().all(|node| *node > self.node())
     }
 
-    /// The node that makes the changes of the service at this domain: [`Peers::writer_of`](crate::Peers::writer_of).
+    /// Returns the node that performs writes for the service at `domain`. See
+    /// [`Peers::writer_of`](crate::Peers::writer_of).
     pub async fn writer_of(&self, domain: &str) -> u64 {
         let other = self.router.cluster_state().peers().writer_of(domain);
         other.await.unwrap_or_else(|| self.node())
     }
 
-    /// Whether this server is in no cluster. One that is the last of its cluster still is in it.
+    /// Returns whether this node is standalone. The last remaining node of a cluster still counts as clustered.
     #[must_use]
     pub fn is_standalone(&self) -> bool {
         self.router.cluster_state().is_standalone()
     }
 
-    /// The node that has the session with this full JID.
+    /// Returns the node that owns the session with this full JID.
     #[must_use]
     pub fn node_of(&self, full: &Jid) -> Option<u64> {
         let cluster_state = self.router.cluster_state();
@@ -325,11 +330,11 @@ impl Context {
             Some(_) => Some(cluster_state.me()),
             None => cluster_state.remote_sessions.find(full).map(|entry| entry.node),
         };
-        // While a session moves between nodes, neither table may have it for a moment.
+        // Retry once, because a session that is moving between nodes can briefly be missing from both tables.
         find().or_else(|| (!cluster_state.is_standalone()).then(find).flatten())
     }
 
-    /// Whether this node is active; false while it is cut off from its cluster.
+    /// Returns whether this node is active. It is inactive while cut off from its cluster.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.router.is_active()
@@ -340,14 +345,14 @@ impl Context {
         self.router.until_active().await;
     }
 
-    /// Sends a message to the same service on another node:
+    /// Sends a message to the same service on a peer. See
     /// [`Forwarder::send_to_service`](crate::Forwarder::send_to_service).
     #[must_use]
     pub fn send_to_service<M: base::rpc::Message>(&self, node: u64, message: &M) -> bool {
         self.router.forwarder.send_to_service(node, message)
     }
 
-    /// Starts work that [`Router::settled`] waits for, until the guard is dropped.
+    /// Returns a guard that keeps [`Router::settled`] waiting until it is dropped.
     pub fn begin_work(&self) -> WorkGuard {
         self.router.cluster_state().begin_work()
     }
@@ -355,7 +360,7 @@ impl Context {
 
 /// Contacts.
 impl Context {
-    /// Informs the features that a contact sees the account's presence from now on.
+    /// Notifies all features that `contact` can now see the account's presence.
     pub async fn watcher_added(&self, account: &Account, contact: &Jid) {
         for feature in self.router.features().iter() {
             feature.watcher_added(self, account, contact).await;
@@ -365,19 +370,19 @@ impl Context {
 
 /// Shared groups.
 impl Context {
-    /// Index of the shared groups.
+    /// Returns the current shared group index.
     #[must_use]
     pub fn sharing(&self) -> Arc<SharingIndex> {
         self.router.sharing.index()
     }
 
-    /// Accounts with sessions whose rosters show this account by a shared group.
+    /// Returns the online accounts that have `account` in their rosters through a shared group.
     #[must_use]
     pub fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
         self.router.sharing.shared_watchers(index, account)
     }
 
-    /// Accounts with sessions that this account's roster shows by a shared group.
+    /// Returns the online accounts that `account` has in its roster through a shared group.
     #[must_use]
     pub fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
         self.router.sharing.shared_watched(index, account)
@@ -386,13 +391,15 @@ impl Context {
 
 /// Sending.
 impl Context {
-    /// A handle for stanzas that are sent because of an action of `user`: see [`Flow::initiator`](crate::Flow::initiator).
+    /// Returns a handle that attributes the stanzas it sends to `user`. See
+    /// [`Flow::initiator`](crate::Flow::initiator).
     #[must_use]
     pub fn on_behalf_of(&self, user: &Jid) -> Self {
         self.router.context_for(Some(user.to_bare()))
     }
 
-    /// Whether a guest has sent the stanza, or is its [initiator](crate::Flow::initiator). The guest may have left since.
+    /// Returns whether the stanza's sender or [initiator](crate::Flow::initiator) is a guest, even one that has since
+    /// left.
     pub async fn is_caused_by_guest(&self, flow: &crate::Flow<'_>) -> bool {
         if let Some(sender) = flow.sender {
             return sender.account.is_anonymous;
@@ -405,26 +412,26 @@ impl Context {
         !matches!(self.find_account(user).await, Ok(Some(account)) if !account.is_anonymous)
     }
 
-    /// A handle for stanzas that have no [initiator](crate::Flow::initiator), because their recipients have asked for them.
+    /// Returns a handle with no [initiator](crate::Flow::initiator), for stanzas that their recipients requested.
     #[must_use]
     pub fn without_initiator(&self) -> Self {
         self.router.context()
     }
 
-    /// Sends a stanza to its recipient. It has both addresses.
+    /// Routes a stanza, which must have both `from` and `to` set.
     pub async fn send(&self, stanza: Stanza) {
         self.router.route_for(stanza, self.initiator.clone()).await;
     }
 
-    /// Sends a stanza to one session, in order with all others for it.
+    /// Sends a stanza to one session, preserving its order relative to other stanzas for that session.
     pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
         self.router.forwarder.send_to_session(session, stanza);
     }
 
-    /// Sends an IQ request from an address of this server and waits for the answer: [`Router::request`].
+    /// Sends an IQ request from a local JID and waits for the response. See [`Router::request`].
     ///
     /// # Errors
-    /// An error from the recipient, or no answer in time.
+    /// Fails if the recipient returns an error or the request times out.
     pub async fn request(&self, iq: Stanza, timeout: Duration) -> Result<Stanza, RequestError> {
         self.router
             .own_requests
@@ -432,17 +439,17 @@ impl Context {
             .await
     }
 
-    /// Sends presence to many accounts; each other node gets it once.
+    /// Sends presence to many accounts, transmitting it only once to each peer.
     pub async fn broadcast_presence(&self, presence: &Stanza, to: impl IntoIterator<Item = Jid> + Send) {
         self.router.broadcast_presence(presence, to).await;
     }
 
-    /// Sends presence to those of the accounts' sessions that are on other nodes.
+    /// Sends presence to the recipients' sessions on peers only.
     pub fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
         self.router.forwarder.send_presence_to_nodes(presence, to);
     }
 
-    /// Sends a message to the same feature on the nodes that have sessions of these accounts:
+    /// Sends a message to the same feature on every peer where one of `accounts` has a session. See
     /// [`Feature::node_message`](crate::Feature::node_message).
     pub fn send_to_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
@@ -464,7 +471,7 @@ impl Context {
         }
     }
 
-    /// Deletes a message that a session has locked:
+    /// Deletes a message that the session has locked. See
     /// [`MessageLog::discard_message`](crate::MessageLog::discard_message).
     pub fn discard_message(&self, session: &Session, row: LogId) {
         self.router.message_log.discard_message(session, row);

@@ -1,4 +1,4 @@
-//! The components that exist before the router, because none of them routes a stanza.
+//! The components that never route stanzas and can therefore be constructed before the router.
 
 use std::sync::Arc;
 
@@ -9,28 +9,28 @@ use crate::{
     TrustPolicy,
 };
 
-/// The router's lowest components, for use during assembly. A constructor clones the ones that it depends on, and
+/// The router's base components, bundled for assembly. Constructors clone the ones they depend on, and
 /// [`Router::new`](crate::Router::new) consumes the bundle.
 pub struct Core {
     /// The database.
     pub storage: Storage,
-    /// The domains whose accounts are on this server.
+    /// The virtual hosts.
     pub hosts: Arc<Hosts>,
     /// Services by domain.
     pub services: Arc<Services>,
-    /// Local accounts.
+    /// The cache of local accounts.
     pub accounts: Arc<Accounts>,
-    /// The sessions of this node.
+    /// This node's sessions.
     pub directory: Arc<Directory>,
     /// Cluster membership and background work.
     pub cluster_state: Arc<ClusterState>,
-    /// The sessions of all nodes.
+    /// The cluster-wide session table.
     pub session_table: Arc<SessionTable>,
-    /// Keeps in-memory copies in line with the database.
+    /// Keeps cached state consistent with the database.
     pub resync: Arc<Resync>,
     /// Classifies senders.
     pub trust_policy: Arc<TrustPolicy>,
-    /// Sends to other nodes.
+    /// Forwards stanzas to peers.
     pub forwarder: Arc<Forwarder>,
     /// Records delivery traces.
     pub tracer: Arc<Tracer>,

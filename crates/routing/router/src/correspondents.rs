@@ -1,8 +1,8 @@
-//! Correspondents: addresses outside the roster that a user has written to, and rooms that the user has entered. They
-//! count as [contacts](Trust::Contact).
+//! Correspondents are the JIDs outside the roster that a user has written to, plus the rooms that the user has joined.
+//! They count as [contacts](Trust::Contact).
 //!
-//! Only the first stanza to an address costs anything. Memory and the other nodes learn of it at once, because the answer
-//! may come at once. The database follows, and nobody waits for it.
+//! Only the first stanza to a JID incurs any work. The local cache and peers are updated immediately, because a reply
+//! can arrive right away. The database is updated in the background.
 
 use std::{
     collections::HashSet,
@@ -24,38 +24,38 @@ use crate::{
     solicited,
 };
 
-/// Name in a [`Frame::FeatureMessage`].
+/// Feature name that identifies correspondent updates in a [`Frame::FeatureMessage`].
 pub(crate) const NAME: &str = "correspondents";
 
 const PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
-/// Maximum number of new correspondents that wait for the database.
+/// Maximum number of new correspondents queued for the database.
 const UNWRITTEN_MAX: usize = 20_000;
-/// New correspondents in one commit.
+/// Maximum number of correspondents per commit.
 const COMMIT_ROWS: usize = 100;
-/// Pause after each batch, so that the next one is larger.
+/// Delay after each write, which lets a larger batch accumulate.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) const REMEMBERED: Limit = Limit {
     name: "trust_correspondents",
-    subject: "Addresses outside the roster that count as contacts, because the user has written to them",
+    subject: "JIDs outside the roster that count as contacts because the user has written to them",
     unit: Unit::Count,
     bounds: &[("account", Bound::Fixed(PER_ACCOUNT))],
-    excess: "The oldest one is a stranger again, until the user writes to it.",
+    excess: "The oldest JID reverts to a stranger until the user writes to it again.",
 };
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "trust_unwritten",
-    subject: "Addresses that users have written to, and that wait for the database",
+    subject: "JIDs that users have written to, queued for storage in the database",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "The address counts as a contact only while the account is in memory.",
+    excess: "The JID counts as a contact only while the account stays cached.",
 };
 
-/// Correspondents of one account. Reading takes no lock.
+/// One account's correspondents. Reads are lock-free.
 #[derive(Debug, Default)]
 pub(crate) struct Correspondents {
-    /// Hashes of the addresses, oldest first. They take 8 KB at most, however long the addresses are.
+    /// JID hashes, oldest first. Hashing bounds the list at 8 KB regardless of JID length.
     hashes: ArcSwap<Vec<u64>>,
     hasher: RandomState,
 }
@@ -66,7 +66,7 @@ impl Correspondents {
         !hashes.is_empty() && hashes.contains(&self.hasher.hash_one(address))
     }
 
-    /// Adds the addresses of the database, oldest first. Those that are only in memory are newer.
+    /// Merges in JIDs loaded from the database, oldest first. Entries that exist only in memory are treated as newer.
     pub(crate) fn add_stored(&self, addresses: &[String]) {
         let hashes = addresses.iter().map(|address| self.hasher.hash_one(address.as_str()));
         let stored: Vec<u64> = hashes.collect();
@@ -75,7 +75,8 @@ impl Correspondents {
         }
     }
 
-    /// Reads the addresses as soon as the database answers. For an account whose profile has come from another node.
+    /// Loads the stored JIDs in the background, retrying until the database is available. Used when the account's
+    /// profile was fetched from a peer.
     pub(crate) fn load_later(self: &Arc<Self>, storage: &Storage, account: AccountId) {
         let (this, storage) = (Arc::downgrade(self), storage.clone());
         tokio::spawn(async move {
@@ -96,7 +97,7 @@ impl Correspondents {
     }
 }
 
-/// The newest hashes of both lists, each once.
+/// Merges two lists without duplicates, keeping the newest `PER_ACCOUNT` hashes.
 fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
     let mut added: HashSet<&u64> = newer.iter().collect();
     added.retain(|hash| !older.contains(hash));
@@ -106,7 +107,7 @@ fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
     all
 }
 
-/// Records new correspondents in memory, on other nodes and in the database.
+/// Records new correspondents in memory, on peers and in the database.
 pub(crate) struct CorrespondentLog {
     storage: Storage,
     services: Arc<Services>,
@@ -130,7 +131,7 @@ impl CorrespondentLog {
         }
     }
 
-    /// Makes the recipient of a client's stanza a correspondent, if it is a stranger and the user has chosen it.
+    /// Records the recipient of a client's stanza as a correspondent if the user deliberately contacted a stranger.
     pub(crate) fn note_correspondent(&self, flow: &Flow<'_>) {
         let (Some(session), Some(to)) = (flow.sender, &flow.stanza.to) else {
             return;
@@ -145,7 +146,8 @@ impl CorrespondentLog {
         {
             self.add_correspondent(account, request);
         }
-        // A private message in a local room is for one occupant. The others there stay strangers.
+
+        // A private message in a local room only promotes that occupant. The other occupants remain strangers.
         let is_private =
             !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
         let address = if is_private { to.as_str() } else { to.bare_str() };
@@ -178,14 +180,15 @@ impl CorrespondentLog {
         });
     }
 
-    /// Whether a person has chosen the recipient. Clients send errors, receipts, markers, keys and most requests by
-    /// themselves, also to a spammer.
+    /// Returns whether the stanza reflects a deliberate user action. Clients send errors, receipts, markers, keys and
+    /// most requests automatically, even to spammers.
     fn is_chosen(&self, stanza: &Stanza, to: &Jid) -> bool {
         match stanza.kind {
             Kind::Message(MessageType::Error | MessageType::Headline) => false,
             Kind::Message(_) => has_readable_content(stanza),
             Kind::Presence(PresenceType::Available) => stanza.has("x", ns::MUC),
-            // A subscription at a service of another server. At ours, owners of nodes can subscribe people unasked.
+            // A subscription to a remote PubSub service. Local services are excluded, because their PubSub node owners
+            // can subscribe users without consent.
             Kind::Iq(IqType::Set) if to.local().is_none() && !self.trust_policy.is_relay(to) => {
                 let request = stanza.find("pubsub", ns::PUBSUB);
                 request.is_some_and(|request| request.to_element().find("subscribe", ns::PUBSUB).is_some())
@@ -194,10 +197,10 @@ impl CorrespondentLog {
         }
     }
 
-    /// Adds a correspondent that another node has noted: the recipient of `notice`.
+    /// Adds a correspondent reported by a peer. Its JID is the `to` attribute of `notice`.
     pub(crate) async fn on_correspondent(&self, accounts: &[&str], notice: &Stanza) {
         for jid in accounts.iter().filter_map(|account| account.parse::<Jid>().ok()) {
-            // An account with a session is found without the database.
+            // Looking up an account that has a session needs no query.
             let account = match self.session_table.has_sessions(&jid) {
                 true => self.accounts.find(&jid).await.ok().flatten(),
                 false => self.accounts.cached(jid.as_str()),
@@ -213,7 +216,7 @@ async fn write(storage: Storage, batches: Batches<Correspondent>) {
     for batch in batches {
         for rows in batch.chunks(COMMIT_ROWS) {
             while let Err(error) = storage.correspondents().add(rows).await {
-                tracing::warn!(target: "router", %error, "could not store the addresses that users have written to");
+                tracing::warn!(target: "router", %error, "failed to store correspondents");
                 if !matches!(error, StorageError::Unavailable(_)) {
                     break;
                 }

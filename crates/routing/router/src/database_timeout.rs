@@ -1,31 +1,31 @@
-//! Limit of the time for which a stanza or a replay waits for the database. Commits of the message log have no limit:
-//! their rows wait in a queue.
+//! Bounds the time that a stanza or a replay waits for the database. Message log commits have no timeout, because their
+//! rows are queued.
 
 use std::{future::Future, time::Duration};
 
 use protocol::{Condition, StanzaError};
 use storage::StorageError;
 
-/// Time for the database to answer. Clients give up after 15 to 30 seconds, and should get an error before.
+/// Query timeout. Clients give up after 15 to 30 seconds and should receive an error before then.
 pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits for the result of a query, which must not change the database.
+/// Runs a query with a timeout. The query must be read-only.
 ///
 /// # Errors
-/// The error of the database, or [`StorageError::Unavailable`] after `DATABASE_TIMEOUT`.
+/// Returns the query's error, or [`StorageError::Unavailable`] after `DATABASE_TIMEOUT`.
 pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
     let answer = tokio::time::timeout(DATABASE_TIMEOUT, query).await;
-    answer.unwrap_or_else(|_| Err(StorageError::timed_out("no answer within 5 seconds")))
+    answer.unwrap_or_else(|_| Err(StorageError::timed_out("no response within 5 seconds")))
 }
 
-/// Logs that the database failed to do `what`, and returns the error for the stanza that needed it.
+/// Logs that the database operation `what` failed, and returns the stanza error to respond with.
 #[must_use]
 pub fn unavailable(what: &str, error: &StorageError) -> StanzaError {
     tracing::warn!(target: "router", %error, "{what} failed");
     base::metrics::DATABASE_ERRORS.increment();
     StanzaError::with_text(
         Condition::InternalServerError,
-        "the server's database does not answer; try again later",
+        "the server's database is unavailable; try again later",
     )
     .of_type(protocol::ErrorType::Wait)
 }

@@ -1,8 +1,8 @@
-//! XEP-0203: Delayed Delivery. A message or presence that reaches its client late says when it was sent.
+//! Delayed Delivery (XEP-0203): stamps late messages and presence with their original send time.
 //!
-//! This is so for stored messages, for everything that a client gets after it has resumed its stream (XEP-0198 §5), and
-//! for all that has waited for [`LATE`], for example because the client did not read. Delays that the sender,
-//! another server or a room has added stay.
+//! This applies to stored messages, to stanzas delivered after stream resumption (XEP-0198 §5), and to any stanza
+//! queued for at least [`LATE`], for example because the client was not reading. Delays added by the sender, a remote
+//! server or a room are preserved.
 
 use jiff::{SignedDuration, Timestamp};
 use protocol::{Child, Jid, Kind, Stanza, ns, xep::delay::Delay};
@@ -10,11 +10,11 @@ use storage::ServerClock;
 
 use crate::Delivery;
 
-/// Time after which a stanza is late. Up to then the time of its arrival is good enough.
+/// Age at which a stanza counts as late. Below it, the arrival time is accurate enough.
 const LATE: SignedDuration = SignedDuration::from_secs(5);
 
 impl Delivery {
-    /// Adds the time at which the stanza was sent.
+    /// Stamps the stanza with its send time.
     pub fn add_delay(&mut self, clock: &ServerClock) {
         // A stanza without a recipient comes from the client's own account.
         let account = self.stanza.to.as_ref().or(self.stanza.from.as_ref());
@@ -24,7 +24,7 @@ impl Delivery {
         }
     }
 
-    /// Adds the time at which the stanza was sent, if that is long ago.
+    /// Stamps the stanza with its send time if it is being delivered late.
     pub fn add_delay_if_late(&mut self, now: Timestamp, clock: &ServerClock) {
         if now.duration_since(self.sent_at(clock)) >= LATE {
             self.add_delay(clock);
@@ -32,7 +32,7 @@ impl Delivery {
     }
 }
 
-/// Adds a time to a stanza for an account of `host`, once. IQs have no delay.
+/// Adds a `<delay/>` from `host`, unless the stanza already has one from that host or is an IQ.
 pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: Timestamp, reason: Option<&str>) {
     let is_ours = |child: &Child| {
         child.is("delay", ns::DELAY)

@@ -1,10 +1,8 @@
-//! Delivery of messages: the recipient's stages, and what happens to messages that no session takes.
+//! Message delivery to local accounts: runs the recipient's stages, then delivers to sessions or offline storage.
 //!
-//! | topic | file |
-//! |---|---|
-//! | choice of sessions (RFC 6121 §8.5) | `recipients` |
-//! | delivery to live sessions, and the message log | `live` |
-//! | messages that arrive once for each device | `repeats` |
+//! - `recipients` selects the sessions (RFC 6121 §8.5).
+//! - `live` delivers to them and writes to the message log.
+//! - `repeats` recognizes messages that arrive once per device.
 
 mod live;
 mod recipients;
@@ -70,7 +68,7 @@ impl MessageDelivery {
         }
     }
 
-    /// Delivers a message. Without a recipient it is for the sender's own account (RFC 6120 §10.3.1).
+    /// Delivers a message. One without a `to` attribute goes to the sender's own account (RFC 6120 §10.3.1).
     pub(crate) async fn deliver_message(&self, router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let to = match (&flow.stanza.to, flow.sender) {
             (Some(to), _) => to.clone(),
@@ -82,12 +80,12 @@ impl MessageDelivery {
             None if self.deliver_to_host(router, flow).await || !expects_answer(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::ServiceUnavailable,
-                "the server takes no messages",
+                "the server does not accept messages",
             )),
         }
     }
 
-    /// Offers a message for a host itself to the features. Returns whether one has taken it.
+    /// Offers a message addressed to a host to each feature, and returns whether one handled it.
     async fn deliver_to_host(&self, router: &Arc<Router>, flow: &Flow<'_>) -> bool {
         let cx = router.context();
         for feature in self.features.iter() {
@@ -113,6 +111,7 @@ impl MessageDelivery {
         if !is_admitted || !router.run_stages(Point::Message, flow).await? {
             return Ok(());
         }
+
         flow.fingerprint = self.repeats.fingerprint(flow, to);
         if let Some(account) = &account
             && self.deliver_repeat(router, flow, account, to)
@@ -127,6 +126,7 @@ impl MessageDelivery {
         if !router.run_stages(Point::Deliver, flow).await? {
             return Ok(());
         }
+
         flow.is_new = self.message_events.is_new_message(flow);
         let outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
         match (outcome, account) {
@@ -135,7 +135,7 @@ impl MessageDelivery {
                 flow.finish_delivery(router, &account);
                 Ok(())
             }
-            // The row makes it an offline message already.
+            // The message is already stored, so its row simply becomes an offline message.
             (DeliveryOutcome::StoredOnly(row), Some(account)) => {
                 self.tracer.trace_flow(flow, Step::StoredOffline);
                 self.storage
@@ -153,21 +153,24 @@ impl MessageDelivery {
         }
     }
 
-    /// Asks the feature that stores messages whether a message for sessions may be stored as well. Returns false if the
-    /// message must be dropped. For an account without sessions, the feature decides when it gets the message.
+    /// Checks a message for an online account against the storage quota, returning `false` if it must be dropped. For
+    /// an offline account, the message store checks the quota when it receives the message.
     async fn is_within_quota(
         &self,
         router: &Arc<Router>,
         flow: &mut Flow<'_>,
         account: &Arc<Account>,
     ) -> Result<bool, StanzaError> {
-        let is_stored = !account.is_anonymous && should_store(&flow.stanza);
-        let Some(feature) = self.features.ports().message_store.as_deref().filter(|_| is_stored) else {
+        if account.is_anonymous || !should_store(&flow.stanza) {
+        return Ok(true);
+        }
+        let Some(feature) = self.features.ports().message_store.as_deref() else {
             return Ok(true);
         };
         if !self.session_table.has_sessions(&account.jid) {
             return Ok(true);
         }
+
         match feature
             .check_quota(&router.context(), account, &flow.stanza, flow.sender)
             .await
@@ -181,7 +184,7 @@ impl MessageDelivery {
         }
     }
 
-    /// Delivers a message to the sessions that RFC 6121 names, if there are any.
+    /// Delivers a message to the sessions selected by RFC 6121, if there are any.
     fn deliver_to_sessions(
         &self,
         router: &Arc<Router>,
@@ -205,8 +208,8 @@ impl MessageDelivery {
         }
     }
 
-    /// Passes a message to the feature that stores messages. Without such a feature it is bounced. Clients that take no
-    /// messages for the whole account may still get copies.
+    /// Passes a message to the message store, or bounces it if there is none. Clients that do not receive messages
+    /// addressed to the bare JID may still get carbons.
     async fn store_undelivered(
         &self,
         router: &Arc<Router>,
@@ -226,6 +229,7 @@ impl MessageDelivery {
             .store_message(&router.context(), account.as_ref(), message)
             .await;
         self.message_log.throttle_sender(flow);
+
         let row = stored?;
         if let Some(row) = row {
             self.repeats.add_first(flow, row, std::iter::empty());

@@ -1,6 +1,6 @@
 //! Hooks for an extension that tracks what each device has received, such as push notifications.
 //!
-//! Unlike stages, they concern one session, and also see stanzas that another node has routed.
+//! Unlike stages, these hooks operate on a single session and also see stanzas that a peer has routed.
 
 use std::{any::Any, sync::Arc};
 
@@ -12,10 +12,10 @@ use crate::{
     Account, Context, Delivery, EnteredRoom, Flow, Refused, Router, Session, SessionEntry, TransferredSession,
 };
 
-/// Events in the life of a session. Synchronous methods may be called under a routing guard, and must not block.
+/// Session lifecycle and delivery callbacks. Synchronous methods may run under a routing guard and must not block.
 #[async_trait]
 pub trait DeviceHooks: Any + Send + Sync {
-    /// Must queue a new stanza for the session by calling `put` exactly once, and return its result.
+    /// Queues a new stanza for the session. Implementations must call `put` exactly once and return its result.
     fn queue(
         &self,
         router: &Arc<Router>,
@@ -24,83 +24,86 @@ pub trait DeviceHooks: Any + Send + Sync {
         put: &dyn Fn(Delivery) -> Result<(), Refused>,
     ) -> Result<(), Refused>;
 
-    /// Whether the session should get a stanza that has no row in the message log.
+    /// Returns whether the session should receive a stanza that has no row in the message log.
     fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool;
 
-    /// Another node has sent a stanza for the session. It is queued after the returned work.
+    /// Called when a peer forwards a stanza for the session. The stanza is queued once the returned future completes.
     fn inspect_forwarded<'a>(&'a self, session: &'a Session, stanza: &'a Stanza) -> Option<BoxFuture<'a, ()>>;
 
-    /// No session took the message, and it is stored.
+    /// Called when a message was stored offline because no session accepted it.
     fn stored_offline(&self, flow: &Flow<'_>, account: &Account);
 
-    /// Another node has sent a stored message for a session that has ended.
+    /// Called when a peer forwards a stored message for a session that has ended.
     fn recipient_gone(&self, router: &Arc<Router>, session: &Jid, message: &Stanza);
 
     /// See [`Context::send_to_absent`].
     async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]);
 
-    /// The client's presence is about to be handled.
+    /// Called before presence from the client is processed.
     fn presence_sending(&self, session: &Session, presence: &Stanza);
 
-    /// The client's presence was rejected.
+    /// Called when presence from the client was rejected.
     fn presence_refused(&self, session: &Session, presence: &Stanza);
 
-    /// Presence for the session's full JID has arrived. Returns whether the session has entered a room.
+    /// Called when presence arrives for the session's full JID. Returns whether it means that the session joined a
+    /// room.
     fn directed_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool;
 
-    /// Presence is about to be queued for the session.
+    /// Called before presence is queued for the session.
     fn presence_admitted(&self, session: &Session, stanza: &Stanza);
 
-    /// Follows the delivery of presence for which [`Self::directed_presence`] returned true.
+    /// Called after delivering presence for which [`Self::directed_presence`] returned `true`.
     fn room_entered(&self, router: &Arc<Router>, session: &Session);
 
-    /// A session with a push registration has sent its initial presence.
+    /// Called when a session with a push registration sends its initial presence.
     async fn session_available(&self, router: &Arc<Router>, session: &Arc<Session>);
 
-    /// The session has sent presence, or was published to a cluster that this node has joined.
+    /// Called when the session sends presence, or is published to a cluster that this node has joined.
     fn session_changed(&self, router: &Arc<Router>, session: &Arc<Session>);
 
-    /// The session has lost its connection.
+    /// Called when the session loses its connection.
     fn disconnected(&self, router: &Arc<Router>, session: &Session);
 
-    /// The session ends on this node. Returns true if it continues elsewhere, so its end must not be announced.
+    /// Called when the session ends on this node. Returns `true` if it continues elsewhere, in which case its end must
+    /// not be announced.
     fn session_ending(&self, router: &Arc<Router>, session: &Session) -> bool;
 
-    /// The session has moved to another node.
+    /// Called after the session has moved to another node.
     fn moved_away(&self, router: &Arc<Router>, session: &Session);
 
-    /// The session is moving to this node with these rooms, and is not published yet.
+    /// Called when the session moves to this node with its joined `rooms`, before it is published.
     fn moved_here(&self, session: &Session, rooms: Vec<EnteredRoom>);
 
-    /// A stopping node offers a disconnected session. Returns whether this node has taken it.
+    /// Called when a stopping peer offers a disconnected session. Returns whether this node accepted it.
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool;
 
-    /// After a rejoin, `other` has the session's full JID. If it is the same session, closes this one and returns true.
+    /// Called when `other` turns out to hold the session's full JID after a rejoin. If `other` is the same session,
+    /// adopted by a peer, closes the local one and returns `true`.
     fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool;
 
-    /// These sessions were lost with their node. Their rows are not released yet.
+    /// Called when sessions were lost with their node, before their rows are released.
     fn sessions_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]);
 
-    /// The cluster's membership has changed.
+    /// Called when the cluster membership changes.
     fn nodes_changed(&self);
 
-    /// Another node has changed the account's profile.
+    /// Called when a peer has changed the account's profile.
     fn profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>);
 
-    /// A resync has reloaded the account's profile.
+    /// Called when a resync has reloaded the account's profile.
     fn profile_reloaded(&self, router: &Arc<Router>, account: &Account);
 }
 
-/// Follows the delivery of one message: see [`Flow::observer`].
+/// Observes the delivery of one message. See [`Flow::observer`].
 pub trait DeliveryObserver: Send + Sync {
-    /// The session with this full JID, on any node, gets the message or a carbon of it.
+    /// Called with the full JID of each session, on any node, that receives the message or a carbon of it.
     fn reached(&mut self, session: &Jid);
 
-    /// The message has been delivered or stored.
+    /// Called once the message has been delivered or stored.
     fn finished(&self, router: &Arc<Router>, account: &Arc<Account>);
 }
 
-/// The state that [`DeviceHooks`] keep in a session.
+/// Per-session state owned by the [`DeviceHooks`].
 pub trait DeviceState: Any + std::fmt::Debug + Send + Sync {
     /// See [`Session::confirm`].
     fn confirm(&self, delivery: &Delivery);
@@ -108,40 +111,40 @@ pub trait DeviceState: Any + std::fmt::Debug + Send + Sync {
     /// See [`Session::has_unconfirmed`].
     fn has_unconfirmed(&self) -> bool;
 
-    /// The client has a new connection.
+    /// Called when the client reconnects.
     fn reconnected(&self);
 
-    /// Whether the stream is resumable and hibernation is enabled.
+    /// Returns whether the stream is resumable and hibernation is enabled.
     fn is_resumable(&self) -> bool;
 
-    /// Whether the session is hibernating.
+    /// Returns whether the session is hibernating.
     fn is_asleep(&self) -> bool;
 
-    /// The rooms that the session is in.
+    /// Returns the rooms that the session has joined.
     fn entered_rooms(&self) -> Vec<EnteredRoom>;
 
-    /// Whether one of these rooms has shown the session's full JID to this stranger.
+    /// Returns whether a joined room has revealed the session's full JID to the stranger `sender`.
     fn is_shown_to(&self, sender: &Jid) -> bool;
 
-    /// Bare JIDs of all such strangers.
+    /// Returns the bare JIDs of all strangers to whom a room has revealed the session's full JID.
     fn room_viewers(&self) -> Vec<String>;
 }
 
 impl Session {
-    /// The state of the [`DeviceHooks`], which the first call creates.
+    /// Returns the session's [`DeviceHooks`] state, creating it on first use.
     ///
     /// # Panics
     ///
-    /// If an earlier call asked for another type.
+    /// Panics if an earlier call used a different `T`.
     #[must_use]
     pub fn device_state<T: DeviceState + Default>(&self) -> &T {
         let state = self.device.get_or_init(|| Box::new(T::default()));
         let state: &dyn Any = &**state;
-        state.downcast_ref().expect("a router has one type of device state")
+        state.downcast_ref().expect("a router uses a single device state type")
     }
 
-    /// Records that the client has a stanza: it has acknowledged it (XEP-0198). Without stream management, the socket
-    /// has accepted it.
+    /// Records that the client acknowledged a stanza (XEP-0198) or, without stream management, that the stanza was
+    /// written to the socket.
     pub fn confirm(&self, delivery: &Delivery) {
         self.pending_acks.confirm(delivery);
         if let Some(device) = self.device.get() {
@@ -149,25 +152,25 @@ impl Session {
         }
     }
 
-    /// Whether the device is woken unless its client acknowledges a stanza soon.
+    /// Returns whether an unacknowledged stanza will wake the device unless the client acks it soon.
     #[must_use]
     pub fn has_unconfirmed(&self) -> bool {
         self.device.get().is_some_and(|device| device.has_unconfirmed())
     }
 
-    /// Whether the session sleeps if it loses its connection.
+    /// Returns whether the session will hibernate if it loses its connection.
     #[must_use]
     pub fn can_sleep(&self) -> bool {
         self.has_push() && self.device.get().is_some_and(|device| device.is_resumable())
     }
 
-    /// Whether the session sleeps now.
+    /// Returns whether the session is currently hibernating.
     #[must_use]
     pub fn is_asleep(&self) -> bool {
         self.device.get().is_some_and(|device| device.is_asleep())
     }
 
-    /// Rooms of the session, for the node that takes it over.
+    /// Returns the session's joined rooms, for handover to another node.
     pub(crate) fn entered_rooms(&self) -> Vec<EnteredRoom> {
         self.device
             .get()
@@ -175,12 +178,12 @@ impl Session {
             .unwrap_or_default()
     }
 
-    /// Whether a room has shown the full JID to this stranger.
+    /// Returns whether a room has revealed the session's full JID to the stranger `sender`.
     pub(crate) fn is_shown_to(&self, sender: &Jid) -> bool {
         self.device.get().is_some_and(|device| device.is_shown_to(sender))
     }
 
-    /// Bare JIDs of all such strangers.
+    /// Returns the bare JIDs of all strangers to whom a room has revealed the session's full JID.
     pub(crate) fn room_viewers(&self) -> Vec<String> {
         self.device
             .get()
@@ -190,13 +193,13 @@ impl Session {
 }
 
 impl Router {
-    /// The implementation of the device hooks.
+    /// Returns the installed device hooks.
     #[must_use]
     pub fn device_hooks(&self) -> &dyn DeviceHooks {
         &*self.device_hooks
     }
 
-    /// Queues a new stanza with `put`, by way of [`DeviceHooks::queue`].
+    /// Queues a new stanza with `put`, passing it through [`DeviceHooks::queue`].
     pub(crate) fn queue_watched(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -208,8 +211,10 @@ impl Router {
 }
 
 impl Context {
-    /// Passes a message of a local room to a local member who has asked for it. Its recipient is the bare JID.
-    /// `present` has the member's full JIDs that are in the room. The room gets no error.
+    /// Delivers a local room's message to a local member who opted to receive messages while absent.
+    ///
+    /// The message is addressed to the member's bare JID, and `present` lists the member's full JIDs that are in the
+    /// room. Errors are not reported to the room.
     pub async fn send_to_absent(&self, message: Stanza, present: &[Jid]) {
         self.router
             .device_hooks
@@ -217,11 +222,11 @@ impl Context {
             .await;
     }
 
-    /// Sends a new stanza to a session. If its user must see it, the device is woken unless the client acknowledges it
-    /// in time.
+    /// Queues a new stanza for a session. If the stanza needs the user's attention and the client does not acknowledge
+    /// it in time, the device is woken.
     ///
     /// # Errors
-    /// If the session has ended, or is being closed because it reads too slowly.
+    /// Fails if the session has ended or is being closed for reading too slowly.
     pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), Refused> {
         self.router
             .queue_watched(session, delivery, |delivery| session.inbox.push(delivery))

@@ -1,4 +1,5 @@
-//! The session directory: live sessions by bare JID. Lookups never await, and hold no lock afterwards.
+//! The session directory: this node's live sessions, keyed by bare JID. Lookups are synchronous and release their lock
+//! before returning.
 
 use std::{
     collections::HashMap,
@@ -15,29 +16,29 @@ use smallvec::SmallVec;
 
 use crate::{Session, Traffic};
 
-/// Sessions of one account, oldest first.
+/// One account's sessions, oldest first.
 pub type Sessions = SmallVec<[Arc<Session>; 2]>;
 
-/// Shards, so that logins and deliveries of different accounts do not block each other.
+/// Number of shards. Sharding keeps logins and deliveries for different accounts from contending for one lock.
 const SHARDS: usize = 64;
 
-/// Every live session of this server.
+/// All live sessions on this node.
 #[derive(Debug)]
 pub struct Directory {
     shards: Vec<RwLock<HashMap<Jid, Sessions, RandomState>>>,
     hasher: RandomState,
-    /// Traffic of ended sessions.
+    /// Accumulated traffic of sessions that have ended.
     ended: Mutex<Traffic>,
-    /// Number of sessions, without those of the self-test.
+    /// Number of sessions, excluding the self-test.
     count: AtomicUsize,
 }
 
-/// Reason why a session was not added.
+/// The reason a session could not be inserted.
 #[derive(Debug)]
 pub enum InsertError {
-    /// Another session has the full JID.
+    /// Another session is bound to the same full JID.
     Conflict(Arc<Session>),
-    /// The account has the maximum number of sessions, with or without a connection.
+    /// The account is at its session limit, counting disconnected sessions.
     TooMany,
 }
 
@@ -56,22 +57,22 @@ impl Directory {
     fn shard(&self, bare: &str) -> &RwLock<HashMap<Jid, Sessions, RandomState>> {
         use std::hash::BuildHasher;
         let hash = self.hasher.hash_one(bare);
-        &self.shards[usize::try_from(hash % SHARDS as u64).expect("below SHARDS")]
+        &self.shards[usize::try_from(hash % SHARDS as u64).expect("index is less than SHARDS")]
     }
 
-    /// Sessions of the account with this bare JID.
+    /// Returns the sessions for a bare JID.
     #[must_use]
     pub fn sessions(&self, bare: &str) -> Sessions {
         self.shard(bare).read().get(bare).cloned().unwrap_or_default()
     }
 
-    /// Whether the account with this bare JID has a session.
+    /// Returns whether a bare JID has any session.
     #[must_use]
     pub fn has(&self, bare: &str) -> bool {
         self.shard(bare).read().contains_key(bare)
     }
 
-    /// The session with this full JID.
+    /// Returns the session bound to a full JID.
     #[must_use]
     pub fn find(&self, full: &Jid) -> Option<Arc<Session>> {
         let shard = self.shard(full.bare_str()).read();
@@ -85,7 +86,7 @@ impl Directory {
     /// Adds a session.
     ///
     /// # Errors
-    /// If another session has its full JID, or the account already has `max` sessions.
+    /// Fails if the full JID is in use or the account already has `max` sessions.
     pub fn insert(&self, session: &Arc<Session>, max: usize) -> Result<(), InsertError> {
         let mut shard = self.shard(session.jid.bare_str()).write();
         let others = shard.get(session.jid.bare_str());
@@ -96,7 +97,7 @@ impl Directory {
         if others.len() >= max {
             return Err(InsertError::TooMany);
         }
-        // Added only now: an account with an entry counts as online.
+        // Create the entry only after the checks, because any account with an entry counts as online.
         let account = session.account.jid.clone();
         shard.entry(account).or_default().push(session.clone());
         self.count
@@ -104,7 +105,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Removes this session. A later one with the same full JID stays.
+    /// Removes exactly this session, leaving any successor with the same full JID in place.
     pub fn remove(&self, session: &Session) {
         let bare = session.jid.bare_str();
         let mut shard = self.shard(bare).write();
@@ -122,7 +123,7 @@ impl Directory {
         }
     }
 
-    /// Every session, in no order.
+    /// Returns all sessions, in arbitrary order.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Session>> {
         self.shards
@@ -131,8 +132,7 @@ impl Directory {
             .collect()
     }
 
-    /// Stanzas and bytes of all clients since the server started. Sessions that start or end during the call may be
-    /// missing.
+    /// Returns the total client traffic since startup. Sessions that start or end during the call may be missed.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         let mut all = *self.ended.lock();
@@ -144,7 +144,7 @@ impl Directory {
         all
     }
 
-    /// Calls `visit` with the host and the number of sessions of each account. The self-test is left out.
+    /// Calls `visit` with each account's host and session count, excluding the self-test.
     pub(crate) fn each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
         for shard in &self.shards {
             for (account, sessions) in shard.read().iter() {
@@ -155,13 +155,13 @@ impl Directory {
         }
     }
 
-    /// Number of sessions, without those of the self-test.
+    /// Returns the number of sessions, excluding the self-test.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Whether there is no session.
+    /// Returns whether there are no sessions other than the self-test.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

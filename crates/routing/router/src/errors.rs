@@ -1,4 +1,4 @@
-//! Errors that several features return.
+//! Stanza errors shared by several features.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use storage::StorageError;
 
 use crate::{Account, Context, Request};
 
-/// The account whose data a request concerns. A guest has none, because nothing is stored for guests.
+/// Returns the account whose data a request targets. Fails for guests, for whom nothing is stored.
 pub fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
     match &request.account {
         Some(account) if !account.is_anonymous => Ok(account),
         _ => Err(StanzaError::with_text(
             Condition::NotAllowed,
-            "guests have no account to store data in",
+            "guests cannot store data",
         )),
     }
 }
 
-/// Error for data that was not stored. If it is too large, the condition is `too_large`; otherwise the database does
-/// not answer.
+/// Converts a failed write to a stanza error. Oversized data maps to `too_large` and NUL characters to
+/// `not-acceptable`. Anything else is reported as a database outage.
 pub fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condition) -> StanzaError {
     match error {
         StorageError::TooLarge { .. } => StanzaError::with_text(too_large, error.to_string()),
@@ -28,12 +28,12 @@ pub fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condit
     }
 }
 
-/// Error for `get` if the payload allows only `set`, or the other way round.
+/// Returns the error for an IQ `get` whose payload only supports `set`, or vice versa.
 pub fn wrong_type() -> StanzaError {
-    StanzaError::with_text(Condition::BadRequest, "the IQ has the wrong type for its payload")
+    StanzaError::with_text(Condition::BadRequest, "invalid IQ type for this payload")
 }
 
-/// Error for a sender who may not see the account. It is the same if the account does not exist.
+/// Returns the error for a sender who may not see the account. It is identical to that for a nonexistent account.
 pub fn hidden_account(request: &Request) -> StanzaError {
     let condition = if request.is_set() {
         Condition::Forbidden

@@ -1,4 +1,4 @@
-//! The table of features, indexed by what they react to.
+//! The feature registry, with indexes for dispatching filters and IQs.
 
 use std::{any::Any, sync::Arc};
 
@@ -6,20 +6,20 @@ use protocol::Element;
 
 use crate::{Answer, Disco, Feature, FilterResult, Flow, Phase, Ports, Request, Side, To, feature::IqPayload};
 
-/// All features of this server, in the order in which they are called.
+/// All installed features, in call order.
 pub struct Features {
     all: Vec<Arc<dyn Feature>>,
-    /// Filters of each side, sorted by phase.
+    /// The filters for each side, sorted by phase.
     filters: [Vec<(Phase, Arc<dyn Feature>)>; 2],
     answers: Vec<(IqPayload, Arc<dyn Feature>)>,
     ports: Ports,
 }
 
 impl Features {
-    /// Indexes these features.
+    /// Builds the registry and connects each feature to its ports.
     ///
     /// # Panics
-    /// If two features answer the same payload.
+    /// Panics if two features handle the same IQ payload.
     #[must_use]
     pub fn new(all: Vec<Arc<dyn Feature>>) -> Self {
         let mut ports = Ports::default();
@@ -32,18 +32,18 @@ impl Features {
         }
     }
 
-    /// Every feature, in the order of the table.
+    /// Iterates over the features in call order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<dyn Feature>> {
         self.all.iter()
     }
 
-    /// Features of the server for disco#info, sorted.
+    /// Returns a host's disco#info features, sorted.
     #[must_use]
     pub fn host_features(&self) -> Vec<&'static str> {
         self.announced(&[To::Host], |disco| [disco.host, &[]])
     }
 
-    /// Features of an account for disco#info, sorted. Only its own clients see what it answers to nobody else.
+    /// Returns an account's disco#info features, sorted. Owner-only features are included if `is_own` is set.
     #[must_use]
     pub fn account_features(&self, is_own: bool) -> Vec<&'static str> {
         match is_own {
@@ -54,7 +54,7 @@ impl Features {
         }
     }
 
-    /// What the features that are switched on add to service discovery.
+    /// Returns the service discovery entries of all enabled features.
     pub fn disco(&self) -> impl Iterator<Item = Disco> {
         self.all
             .iter()
@@ -62,7 +62,7 @@ impl Features {
             .filter(|disco| !disco.is_off)
     }
 
-    /// Namespaces of the payloads that are answered to these recipients, and `others`.
+    /// Collects the IQ namespaces handled for the recipients in `to`, plus the disco features selected by `others`.
     fn announced(&self, to: &[To], others: fn(&Disco) -> [&'static [&'static str]; 2]) -> Vec<&'static str> {
         let mut announced: Vec<&str> = Vec::new();
         for feature in &self.all {
@@ -71,15 +71,15 @@ impl Features {
                 continue;
             }
             announced.extend(others(&disco).into_iter().flatten());
-            let answers = feature.answers().iter().filter(|(at, _, _)| to.contains(at));
-            announced.extend(answers.map(|(_, _, ns)| *ns));
+            let payloads = feature.answers().iter().filter(|(at, _, _)| to.contains(at));
+            announced.extend(payloads.map(|(_, _, ns)| *ns));
         }
         announced.sort_unstable();
         announced.dedup();
         announced
     }
 
-    /// Stream features of a host that are offered after authentication.
+    /// Returns the stream features that `host` offers after authentication.
     #[must_use]
     pub fn stream_features(&self, host: &str) -> Vec<Element> {
         let features = self.all.iter();
@@ -88,12 +88,12 @@ impl Features {
             .collect()
     }
 
-    /// Features that a client can request together with its resource (XEP-0386).
+    /// Returns the features that a client can request inline during resource binding (XEP-0386).
     pub fn inline_features(&self) -> impl Iterator<Item = &'static str> {
         self.disco().flat_map(|disco| disco.inline.iter().copied())
     }
 
-    /// Answers a disco request for a node of the server; `None` if no feature has this node.
+    /// Handles a request for a disco node, or returns `None` if no feature owns the node.
     pub async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
         for feature in &self.all {
             if let Some(answer) = feature.answer_node(node, request).await {
@@ -103,7 +103,7 @@ impl Features {
         None
     }
 
-    /// Runs the filters of one side.
+    /// Runs the filters for one side, stopping at the first that drops or rejects the stanza.
     pub(crate) fn filter(&self, side: Side, flow: &mut Flow<'_>) -> FilterResult {
         for (phase, feature) in &self.filters[side as usize] {
             match feature.filter(side, *phase, flow) {
@@ -114,19 +114,19 @@ impl Features {
         FilterResult::Continue
     }
 
-    /// The feature that answers this payload.
+    /// Returns the feature that handles this IQ payload.
     pub(crate) fn answering(&self, to: To, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
-        let mut answers = self.answers.iter();
-        let found = answers.find(|((at, own_name, own_ns), _)| *at == to && *own_name == name && *own_ns == ns);
+        let mut handlers = self.answers.iter();
+        let found = handlers.find(|((at, own_name, own_ns), _)| *at == to && *own_name == name && *own_ns == ns);
         found.map(|(_, feature)| feature)
     }
 
-    /// The features behind the ports.
+    /// Returns the features that implement each port.
     pub fn ports(&self) -> &Ports {
         &self.ports
     }
 
-    /// The feature of this type.
+    /// Looks up a feature by type.
     #[must_use]
     pub fn find<F: Feature>(&self) -> Option<&F> {
         self.all
@@ -134,13 +134,13 @@ impl Features {
             .find_map(|feature| (&**feature as &dyn Any).downcast_ref())
     }
 
-    /// The feature with this name.
+    /// Looks up a feature by name.
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<dyn Feature>> {
         self.all.iter().find(|feature| feature.name() == name)
     }
 }
 
-/// Filters of one side, sorted by phase; within a phase in the order of the table.
+/// Collects the filters for one side, ordered by phase and then by feature order.
 fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>)> {
     let places = all
         .iter()
@@ -153,7 +153,7 @@ fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>
     filters
 }
 
-/// Table of the features by payload. No two features have the same one.
+/// Builds the IQ dispatch table, panicking if two features claim the same payload.
 fn answers(all: &[Arc<dyn Feature>]) -> Vec<(IqPayload, Arc<dyn Feature>)> {
     let mut table: Vec<(IqPayload, Arc<dyn Feature>)> = Vec::new();
     for feature in all {

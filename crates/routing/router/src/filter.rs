@@ -1,45 +1,45 @@
-//! Filters: places where features may change or refuse a stanza on its way.
+//! Filters let features modify or reject a stanza while it is being routed.
 //!
 //! Every stanza is filtered twice: when the sender's side accepts it ([`Side::Sending`]) and when the recipient's side
 //! does ([`Side::Receiving`]). On each side the phases run in this order:
 //!
 //! | phase | a filter may | example |
 //! |---|---|---|
-//! | [`Phase::Guard`] | refuse the stanza | blocking |
-//! | [`Phase::Change`] | add and remove children | removing forged stanza ids |
-//! | [`Phase::Observe`] | look at it | directed presence |
+//! | [`Phase::Guard`] | reject the stanza | blocking |
+//! | [`Phase::Change`] | add and remove children | removing forged stanza IDs |
+//! | [`Phase::Observe`] | inspect the stanza | directed presence |
 //!
-//! Filters are not async, so that they cannot delay a stanza.
+//! Filters are synchronous so that they cannot delay a stanza.
 
 use protocol::StanzaError;
 
-/// Decision of a filter.
+/// A filter's decision.
 #[derive(Debug)]
 pub enum FilterResult {
-    /// The next filter decides.
+    /// Pass the stanza to the next filter.
     Continue,
-    /// The stanza is dropped; its sender is not told.
+    /// Drop the stanza silently.
     Drop,
-    /// The stanza is refused, and its sender gets this error.
+    /// Reject the stanza and return this error to the sender.
     Refuse(StanzaError),
 }
 
 impl FilterResult {
-    /// Whether the stanza goes on.
+    /// Returns whether routing continues.
     #[must_use]
     pub fn is_continue(&self) -> bool {
         matches!(self, Self::Continue)
     }
 }
 
-/// Phase of a filter, in the order in which they run.
+/// The filter phases, in execution order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Refuses stanzas.
+    /// Rejects stanzas.
     Guard,
     /// Adds and removes children.
     Change,
-    /// Looks at the stanza as it is delivered.
+    /// Inspects the stanza in its final form.
     Observe,
 }
 

@@ -1,4 +1,4 @@
-//! A stanza on its way through the server, as filters and features see it.
+//! Per-stanza routing state, as seen by filters and features.
 
 use std::sync::{
     Arc,
@@ -10,59 +10,60 @@ use protocol::{Element, IqType, Jid, Kind, Stanza};
 
 use crate::{Account, AckGuard, Context, DeliveryObserver, Router, Session, To, pending_acks::StanzaNumber};
 
-/// A stanza on its way through this server.
+/// A stanza being routed, together with its routing state.
 pub struct Flow<'a> {
-    /// The stanza; filters of the Change phase may change it.
+    /// The stanza. Filters may modify it in the `Change` phase.
     pub stanza: Stanza,
-    /// The local client that sent it, if any.
+    /// The local session that sent the stanza, if any.
     pub sender: Option<&'a Arc<Session>>,
-    /// Its recipient, if that is a local account. Set on the receiving side only.
+    /// The recipient, if it is a local account. Only set on the receiving side.
     pub recipient: Option<Arc<Account>>,
-    /// See [`Flow::initiator`]; only for stanzas without a `sender`.
+    /// See [`Flow::initiator`]. Only used if there is no `sender`.
     pub initiator: Option<Jid>,
     /// The real author of a local PubSub notification.
     pub publisher: Option<Jid>,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
-    /// Number of the stanza on a stream with acknowledgements (XEP-0198).
+    /// The stanza's sequence number, if its stream uses acks (XEP-0198).
     pub(crate) number: Option<StanzaNumber>,
-    /// Commits that its acknowledgement waits for.
+    /// Number of commits that the stanza's ack is waiting for.
     commits_due: AtomicU32,
-    /// Whether a feature made it from a stanza with several recipients.
+    /// Whether the stanza is a per-recipient copy of a multicast stanza.
     pub(crate) is_copy: bool,
-    /// Whether it is an error that this server has made in the name of a recipient.
+    /// Whether the stanza is an error that this server generated on behalf of a recipient.
     pub is_bounce: bool,
-    /// Number of nodes that the stanza was sent to after the session had left them.
+    /// Number of times the stanza was forwarded to a node that its target session had already left.
     pub hops: u8,
-    /// Whether the stanza is only for sessions of this node, because other nodes have it already.
+    /// Whether to deliver to local sessions only, because peers already have the stanza.
     pub(crate) local_only: bool,
-    /// Whether the message counts against the quota of its recipient already.
+    /// Whether the message has already been charged to the recipient's quota.
     pub is_counted: bool,
-    /// Whether it was on its way to a session before, which has gone.
+    /// Whether the stanza is being routed again because its target session is gone.
     pub(crate) is_rerouted: bool,
-    /// Whether the message still needs its event `message.sent`.
+    /// Whether the `message.sent` event has yet to be emitted.
     pub(crate) is_new: bool,
-    /// Whether the stanza may turn a stranger into a contact. Stages set it for those that run after routing.
+    /// Whether the stanza may turn a stranger into a contact. Set by earlier stages for those that run after routing.
     pub may_add_contact: bool,
     /// ID under which the message was held, if it is being released.
     pub held_id: Option<storage::LogId>,
-    /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
+    /// Hash identifying a message that may arrive once per device. See `deliver::repeats`.
     pub(crate) fingerprint: Option<u64>,
-    /// Learns which sessions get the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set it.
+    /// Notified of the sessions that receive the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set
+    /// it.
     pub observer: Option<Box<dyn DeliveryObserver>>,
-    /// The trace of the stanza, once it is known.
+    /// The stanza's delivery trace, once determined.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
     pub effects: Vec<Stanza>,
-    /// Locks to hold until these are sent.
+    /// Locks to hold until `effects` have been sent.
     pub(crate) locks: Locks,
 }
 
-/// Locks of any kind. Dropping them releases them.
+/// Type-erased lock guards, released on drop.
 type Locks = Vec<Box<dyn Send + Sync>>;
 
 impl<'a> Flow<'a> {
-    /// Creates the flow of a stanza. `sender` is the local client that sent it, if any.
+    /// Creates a flow for `stanza`. `sender` is the local session that sent it, if any.
     #[must_use]
     pub fn new(stanza: Stanza, sender: Option<&'a Arc<Session>>) -> Self {
         Self {
@@ -91,9 +92,11 @@ impl<'a> Flow<'a> {
         }
     }
 
-    /// Bare JID of the user or service whose action causes the stanza. A local client has sent the stanza, or the server
-    /// sends it for a local or remote user, as with an invitation to a room. Limits for one sender use it. What the server
-    /// sends at the request of the recipient has none: answers, presence for contacts, and notifications for subscribers.
+    /// Returns the bare JID of the user or service whose action caused the stanza. Per-sender limits are keyed on it.
+    ///
+    /// This is either the local sender, or the local or remote user on whose behalf the server is sending, as with a
+    /// room invitation. Stanzas that the recipient requested have no initiator: responses, presence for contacts and
+    /// notifications for subscribers.
     #[must_use]
     pub fn initiator(&self) -> Option<&Jid> {
         self.sender
@@ -101,50 +104,50 @@ impl<'a> Flow<'a> {
             .or(self.initiator.as_ref())
     }
 
-    /// The stanza's `to`, or else the sender's own account (RFC 6120 §10.3).
+    /// Returns the stanza's `to`, defaulting to the sender's own account (RFC 6120 §10.3).
     #[must_use]
     pub fn addressee(&self) -> Option<&Jid> {
         self.stanza.to.as_ref().or_else(|| Some(&self.sender?.account.jid))
     }
 
-    /// The [final recipients](crate::Service::final_recipients) for whom hooks approved the stanza. Empty if no hook
-    /// needed them.
+    /// Returns the [final recipients](crate::Service::final_recipients) for whom hooks approved the stanza. Empty if no
+    /// hook needed them.
     #[must_use]
     pub fn screened_recipients(&self) -> &[Jid] {
         &self.screened_recipients
     }
 
-    /// Sends another stanza after this one.
+    /// Queues another stanza to be sent after this one.
     pub fn send(&mut self, stanza: Stanza) {
         self.effects.push(stanza);
     }
 
-    /// Stanzas passed to [`Flow::send`].
+    /// Returns the stanzas queued by [`Flow::send`].
     #[must_use]
     pub fn effects(&self) -> &[Stanza] {
         &self.effects
     }
 
-    /// Whether the stanza is a copy for one recipient of a multicast (XEP-0033).
+    /// Returns whether the stanza is a per-recipient copy of a multicast stanza (XEP-0033).
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.is_copy
     }
 
-    /// Whether the stanza is for sessions of this node alone, because other nodes have it already.
+    /// Returns whether to deliver to local sessions only, because peers already have the stanza.
     #[must_use]
     pub fn local_only(&self) -> bool {
         self.local_only
     }
 
-    /// Takes the stanza, and leaves an empty one of its kind.
+    /// Takes the stanza, leaving an empty one of the same kind in its place.
     pub fn take_stanza(&mut self) -> Stanza {
         let empty = Stanza::new(self.stanza.kind);
         std::mem::replace(&mut self.stanza, empty)
     }
 
-    /// Guard that delays the acknowledgement of the stanza (XEP-0198) until it is settled; `None` if the sender expects
-    /// none.
+    /// Returns a guard that withholds the stanza's ack (XEP-0198) until it is settled, or `None` if the sender does not
+    /// expect an ack.
     #[must_use]
     pub fn ack_guard(&self) -> Option<AckGuard> {
         let guard = AckGuard::numbered(self.sender?, self.number?);
@@ -152,14 +155,14 @@ impl<'a> Flow<'a> {
         Some(guard)
     }
 
-    /// Notes that one commit happens even if the sender gets an error.
+    /// Marks one pending commit as going ahead even if the stanza bounces, so that the ack still waits for it.
     pub fn keep_commit(&self) {
         if self.number.is_some() {
             self.commits_due.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    /// Lets the stanza be acknowledged without its commits, because its sender gets an error.
+    /// Lets a bounced stanza be acknowledged without waiting for its commits.
     pub(crate) fn release_acknowledgement(&self) {
         if let (Some(sender), Some(number)) = (self.sender, self.number)
             && sender
@@ -170,14 +173,14 @@ impl<'a> Flow<'a> {
         }
     }
 
-    /// Tells the observer that the session with this full JID gets the message.
+    /// Notifies the observer that the session with this full JID receives the message.
     pub(crate) fn note_reached(&mut self, session: &Jid) {
         if let Some(observer) = &mut self.observer {
             observer.reached(session);
         }
     }
 
-    /// Tells the observer that the message is delivered or stored.
+    /// Notifies the observer that the message has been delivered or stored.
     pub(crate) fn finish_delivery(&mut self, router: &Arc<Router>, account: &Arc<Account>) {
         if let Some(observer) = self.observer.take() {
             observer.finished(router, account);
@@ -185,75 +188,75 @@ impl<'a> Flow<'a> {
     }
 }
 
-/// A message that no session takes.
+/// A message that no session accepted.
 #[derive(Debug)]
 pub struct UndeliveredMessage {
     /// The message as it would have been delivered.
     pub stanza: Stanza,
-    /// Delays the acknowledgement of the sender's stanza until the message is stored.
+    /// Withholds the sender's ack until the message is stored.
     pub ack_guard: Option<AckGuard>,
-    /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) has counted it already, for sessions
-    /// that did not take it.
+    /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) already counted the message during a
+    /// failed attempt at live delivery.
     pub is_counted: bool,
-    /// Whether it still needs its event `message.sent`.
+    /// Whether the `message.sent` event has yet to be emitted.
     pub is_new: bool,
 }
 
 /// An IQ request for a feature.
 #[derive(Clone)]
 pub struct Request {
-    /// Storage, sessions, and sending stanzas.
+    /// Handle for accessing storage and sessions, and for sending stanzas.
     pub cx: Context,
-    /// The local client that sent it; `None` if the sender is on another server.
+    /// The local session that sent the request, or `None` for a remote sender.
     pub sender: Option<Arc<Session>>,
     /// Kind of recipient.
     pub to: To,
-    /// The account it was sent to; `None` if it was sent to the server, or if there is no such account.
+    /// The target account, or `None` if the request is addressed to a host or the account does not exist.
     pub account: Option<Arc<Account>>,
     /// The whole stanza. `from` is always set.
     pub stanza: Stanza,
-    /// Its payload.
+    /// The parsed child element of the IQ.
     pub payload: Element,
-    /// Stanzas to send after the answer.
+    /// Stanzas to send after the response.
     pub(crate) effects: Arc<Mutex<Vec<Stanza>>>,
-    /// Locks to hold until the answer and these stanzas are sent.
+    /// Locks to hold until the response and `effects` have been sent.
     pub(crate) locks: Arc<Mutex<Locks>>,
-    /// Whether another node has answered.
+    /// Whether a peer has already sent the response.
     pub(crate) is_answered: Arc<AtomicBool>,
 }
 
 impl Request {
-    /// Whether the IQ has the type `set`.
+    /// Returns whether the IQ is of type `set`.
     #[must_use]
     pub fn is_set(&self) -> bool {
         self.stanza.kind == Kind::Iq(IqType::Set)
     }
 
-    /// Sends another stanza after the answer.
+    /// Queues another stanza to be sent after the response.
     pub fn send(&self, stanza: Stanza) {
         self.effects.lock().push(stanza);
     }
 
-    /// Notes that another node has sent the answer. That of the feature is not sent then.
+    /// Records that a peer has already sent the response, which suppresses the feature's own.
     pub fn mark_answered(&self) {
         self.is_answered.store(true, Ordering::Release);
     }
 
-    /// Keeps a lock until the answer and the stanzas after it are on their way.
+    /// Holds `lock` until the response and any follow-up stanzas have been sent.
     pub fn keep(&self, lock: impl Send + Sync + 'static) {
         self.locks.lock().push(Box::new(lock));
     }
 
-    /// Address of the sender.
+    /// Returns the sender's JID.
     ///
     /// # Panics
-    /// Never: the router stamps `from` before a feature sees the stanza.
+    /// Never panics in practice, because the router sets `from` before a feature sees the stanza.
     #[must_use]
     pub fn from(&self) -> &Jid {
-        self.stanza.from.as_ref().expect("the router stamps every stanza")
+        self.stanza.from.as_ref().expect("the router sets `from` on every stanza")
     }
 
-    /// Whether the sender is a client of the account.
+    /// Returns whether the sender is one of the target account's own clients.
     #[must_use]
     pub fn is_own(&self) -> bool {
         match (&self.sender, &self.account) {

@@ -1,4 +1,4 @@
-//! The interface between client streams and hibernation, which keeps the session of a disconnected device for days.
+//! The interface between client streams and hibernation, which keeps a disconnected device's session alive for days.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -7,13 +7,14 @@ use storage::StorageError;
 
 use crate::{Account, BoxFuture, Delivery, Router, Session};
 
-/// Hibernation, as client streams use it.
+/// The hibernation operations available to client streams.
 #[async_trait]
 pub trait Hibernation: Send + Sync {
-    /// The client can resume its stream with this ID. With push, it may hibernate for `sleep_secs` seconds.
+    /// Marks the stream as resumable under `id`. If the device has push, it may hibernate for the given number of
+    /// seconds.
     fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, sleep_secs: u32);
 
-    /// Hibernates a session that [can](Session::can_sleep), after [`Router::on_disconnected`].
+    /// Hibernates an [eligible](Session::can_sleep) session. Called after [`Router::on_disconnected`].
     async fn fall_asleep(
         &self,
         router: &Arc<Router>,
@@ -21,10 +22,11 @@ pub trait Hibernation: Send + Sync {
         stream: LostStream<'_>,
     ) -> Box<dyn HibernatedSession>;
 
-    /// Finds the hibernating session of a stream that could not be resumed. The client has received `h` stanzas.
+    /// Finds the hibernating session for a stream that could not be resumed. `h` is the number of stanzas that the
+    /// client has received.
     async fn find_sleeping(&self, router: &Arc<Router>, account: &Account, id: &str, h: u32) -> Option<SleepingStream>;
 
-    /// Gives a session its device's push registrations, including those of `former_resource`.
+    /// Assigns a device's push registrations to its session, including those made under `former_resource`.
     async fn assign_push(
         &self,
         router: &Arc<Router>,
@@ -32,70 +34,70 @@ pub trait Hibernation: Send + Sync {
         former_resource: Option<&str>,
     ) -> Result<(), StorageError>;
 
-    /// Moves hibernating sessions to other nodes or to the database, because this node is stopping.
+    /// Hands hibernating sessions over to peers or to the database before this node stops.
     async fn send_sleepers_away(&self);
 
     /// Waits until the pending session records are written.
     async fn flush_records(&self, router: &Arc<Router>);
 }
 
-/// A hibernating session whose stream is still kept.
+/// A hibernating session that still retains its stream state.
 #[async_trait]
 pub trait HibernatedSession: Send {
-    /// Handles stanzas and timers. Between them, while the stream is resumable, it calls `wants_resume`, and returns
-    /// [`SleepEvent::Handled`] if that is true. Must not be cancelled.
+    /// Processes stanzas and timers. While the stream is resumable, polls `wants_resume` between events and returns
+    /// [`SleepEvent::Handled`] once it is `true`. Not cancel-safe.
     async fn sleep_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> SleepEvent;
 
-    /// Lets the session go on from its record when it ends here, because the node stops.
+    /// Arranges for the session to be restored from its record after it ends on this stopping node.
     fn outlast_node(&self);
 
-    /// Ends the sleep, because the client resumes its stream. Returns the stanzas for it.
+    /// Ends hibernation because the client is resuming its stream, and returns the stanzas to deliver.
     #[must_use]
     fn wake(self: Box<Self>) -> VecDeque<Delivery>;
 
-    /// Returns the collected stanzas of a session that ends.
+    /// Consumes a session that is ending, and returns the stanzas that it accumulated.
     #[must_use]
     fn into_backlog(self: Box<Self>) -> VecDeque<Delivery>;
 
-    /// Continues without resumption until the session ends or leaves this node. `unacked` are the stanzas that the
-    /// stream has kept for its client.
+    /// Keeps hibernating without resumption until the session ends or leaves this node. `unacked` holds the stanzas
+    /// that the stream retained for retransmission.
     fn run(self: Box<Self>, unacked: VecDeque<Delivery>) -> BoxFuture<()>;
 }
 
 /// A stream that has just lost its connection.
 pub struct LostStream<'a> {
-    /// Number of the client's stanzas that were handled, if that is known.
+    /// Number of stanzas handled from the client, if known.
     pub handled: Option<u32>,
     /// Number of stanzas that the client has acknowledged, modulo 2³².
     pub acked: u32,
-    /// The stanzas after those, in order.
+    /// The unacknowledged stanzas, in order.
     pub unacked: Vec<&'a Delivery>,
-    /// Time for which the client can resume the stream if its device loses push.
+    /// The resumption window that applies if the device loses its push registration.
     pub resume_time: Duration,
 }
 
-/// Reason why [`HibernatedSession::sleep_until`] returns.
+/// The reason [`HibernatedSession::sleep_until`] returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SleepEvent {
-    /// The session has handled something. A client may want to resume its stream.
+    /// The session processed an event, and a client may be waiting to resume the stream.
     Handled,
-    /// The session has given up resumption. Continue with [`HibernatedSession::run`].
+    /// The stream is no longer resumable. Continue with [`HibernatedSession::run`].
     Unresumable,
-    /// The time is over, or the session was closed. It must be ended.
+    /// Hibernation expired or the session was closed. The caller must end the session.
     End,
 }
 
-/// A stream that cannot be resumed, although its session sleeps.
+/// A stream that can no longer be resumed, but whose session is still hibernating.
 #[derive(Debug)]
 pub struct SleepingStream {
-    /// Resourcepart of the session.
+    /// The session's resourcepart.
     pub resource: String,
-    /// Number of the client's stanzas that were handled, if that is known.
+    /// Number of stanzas handled from the client, if known.
     pub handled: Option<u32>,
 }
 
 impl Router {
-    /// The implementation of hibernation.
+    /// Returns the installed hibernation extension.
     #[must_use]
     pub fn hibernation(&self) -> &dyn Hibernation {
         &*self.hibernation

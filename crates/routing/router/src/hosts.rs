@@ -1,4 +1,4 @@
-//! The domains whose accounts are on this server.
+//! The table of virtual hosts: the domains for which this server keeps accounts.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -8,32 +8,34 @@ use storage::{Compliance, Host, HostId, RoomServiceConfig, StrangerPolicy};
 
 use crate::Router;
 
-/// Normalised domains with their ids. A change replaces the whole table.
+/// The enabled hosts, keyed by normalized domain. Updates replace the whole table.
 #[derive(Debug, Default)]
 pub struct Hosts {
     ids: ArcSwap<HashMap<String, HostId>>,
-    /// Only the hosts that do not deliver all messages of strangers. Usually it is empty, and a lookup costs no hash.
+    /// Policies of the hosts that restrict messages from strangers. Usually empty, in which case lookups skip hashing.
     strangers: ArcSwap<HashMap<String, StrangerPolicy>>,
-    /// The further services for chat rooms, by their domains.
+    /// Additional MUC services with their hosts, keyed by service domain.
     room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,
-    /// Only the hosts whose compliance archives are on.
+    /// The hosts that have a compliance archive enabled.
     recorded: ArcSwap<HashMap<String, (HostId, Compliance)>>,
 }
 
 impl Hosts {
-    /// Creates the table of the enabled hosts.
+    /// Creates the table, omitting disabled hosts.
     pub fn new(hosts: impl IntoIterator<Item = Host>) -> Self {
         let this = Self::default();
         this.replace(hosts);
         this
     }
 
-    /// Replaces the table. Disabled hosts are left out.
+    /// Replaces the table, omitting disabled hosts.
     fn replace(&self, hosts: impl IntoIterator<Item = Host>) {
         let served: Vec<Host> = hosts.into_iter().filter(|host| host.disabled_at.is_none()).collect();
+
         let strict = served.iter().filter(|host| host.strangers != StrangerPolicy::Deliver);
         let strict = strict.map(|host| (host.domain.clone(), host.strangers));
         self.strangers.store(Arc::new(strict.collect()));
+
         let services = served.iter().flat_map(
             |Host {
                  domain, room_services, ..
@@ -44,55 +46,58 @@ impl Hosts {
             },
         );
         self.room_services.store(Arc::new(services.collect()));
+
         let recorded = served.iter().filter(|host| host.compliance.since.is_some());
         let recorded = recorded.map(|host| (host.domain.clone(), (host.id, host.compliance.clone())));
         self.recorded.store(Arc::new(recorded.collect()));
+
         let ids = served.into_iter().map(|host| (host.domain, host.id));
         self.ids.store(Arc::new(ids.collect()));
     }
 
-    /// Policy of a host for the messages of strangers.
+    /// Returns a host's policy for messages from strangers.
     pub fn strangers(&self, domain: &str) -> StrangerPolicy {
         self.strangers.load().get(domain).copied().unwrap_or_default()
     }
 
-    /// The services for chat rooms that hosts have besides their main ones: host and settings, by the domain of the service.
+    /// Returns the MUC services configured in addition to each host's main one, as a map from service domain to host
+    /// and settings.
     #[must_use]
     pub fn room_services(&self) -> Arc<HashMap<String, (String, RoomServiceConfig)>> {
         self.room_services.load_full()
     }
 
-    /// The hosts whose compliance archives are on, by their domains.
+    /// Returns the hosts that have a compliance archive enabled, keyed by domain.
     #[must_use]
     pub fn recorded(&self) -> Arc<HashMap<String, (HostId, Compliance)>> {
         self.recorded.load_full()
     }
 
-    /// Id of a host, if its compliance archive is on.
+    /// Returns the host's ID if its compliance archive is enabled.
     pub fn recording(&self, domain: &str) -> Option<HostId> {
         self.recorded.load().get(domain).map(|(id, _)| *id)
     }
 
-    /// The host that a service at this domain belongs to: the nearest one above it.
+    /// Returns the host that a service at `domain` belongs to, which is the closest parent domain that is a host.
     #[must_use]
     pub fn above<'a>(&self, domain: &'a str) -> Option<&'a str> {
         let mut parents = domain.match_indices('.').map(|(dot, _)| &domain[dot + 1..]);
         parents.find(|parent| self.contains(parent))
     }
 
-    /// Id of a local domain.
+    /// Returns the host ID for a normalized domain.
     #[must_use]
     pub fn id(&self, domain: &str) -> Option<HostId> {
         self.ids.load().get(domain).copied()
     }
 
-    /// Whether a normalised domain is local.
+    /// Returns whether a normalized domain is an enabled host.
     #[must_use]
     pub fn contains(&self, domain: &str) -> bool {
         self.ids.load().contains_key(domain)
     }
 
-    /// All domains, sorted.
+    /// Returns the domains of all enabled hosts, sorted.
     #[must_use]
     pub fn list(&self) -> Vec<String> {
         let mut list: Vec<_> = self.ids.load().keys().cloned().collect();
@@ -102,8 +107,8 @@ impl Hosts {
 }
 
 impl Router {
-    /// Replaces the hosts. Closes the sessions of removed hosts, and removes their accounts from memory. A host that
-    /// was deleted and added again has another id, and other accounts.
+    /// Replaces the host table, closing the sessions and evicting the accounts of removed hosts. A host that was
+    /// deleted and re-added counts as removed, since it has a new ID and different accounts.
     pub fn replace_hosts(&self, hosts: impl IntoIterator<Item = Host>) {
         let before = self.hosts().ids.load_full();
         self.hosts().replace(hosts);
@@ -119,7 +124,7 @@ impl Router {
     }
 }
 
-/// RFC 6120 §4.9.3.5: the host is no longer served.
+/// Returns the `host-gone` stream error (RFC 6120 §4.9.3.5).
 pub(crate) fn host_gone() -> StreamError {
     StreamError::with_text(StreamCondition::HostGone, "this server no longer serves this host")
 }

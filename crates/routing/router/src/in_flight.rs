@@ -1,13 +1,14 @@
-//! Rows of one account's message log that are *in flight*: sent to a session, and not acknowledged yet.
+//! Tracks which of an account's message log rows are *in flight*: sent to a session, but not yet acknowledged. A row in
+//! flight is never replayed.
 //!
-//! A row is *released* when no session has it any more. Either a client acknowledged it, or its session gave it back.
-//! The nodes that sent the row here are then notified. `peers::lock_message` describes how nodes agree on who may send a row.
+//! A row is *released* once no session holds it, either because a client acknowledged it or because its session gave it
+//! back. The row's *origins*, the peers that forwarded it here, are then notified. See `peers::lock_message` for how
+//! nodes agree on which of them may deliver a row.
 //!
-//! A session whose client has lost its connection keeps a *copy* of each message, and its rows are not in flight. So
-//! another client that logs in gets them from the log at once. If the first client resumes its stream (XEP-0198 §5), it
-//! gets its copies, too. Each of the two clients gets every message once. The row is deleted when one of them has
-//! acknowledged it. So a client that logs in anew, instead of resuming, gets only what no other client has
-//! acknowledged.
+//! A disconnected session keeps a *copy* of each message, but its rows are no longer in flight, so another client that
+//! logs in receives them from the log immediately. If the first client then resumes its stream (XEP-0198 §5), it
+//! receives its copies, and each client sees every message once. The first ack deletes the row, so a client that starts
+//! a new session instead of resuming only receives what no other client has acknowledged.
 
 mod locks;
 
@@ -21,48 +22,48 @@ use protocol::Jid;
 use smallvec::SmallVec;
 use storage::{LogId, LogUsage};
 
-/// Nodes to notify when a row is released, each with the session generation it used (0: sent to the account, not with a
-/// transferred session).
+/// The peers to notify when a row is released, as `(node, generation)` pairs. The generation identifies the transferred
+/// session that brought the row, or is 0 if the row was simply forwarded.
 pub(crate) type Origins = SmallVec<[(u64, u64); 1]>;
 
-/// Rows in flight of one account.
+/// One account's rows in flight.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     state: Mutex<State>,
-    /// Rows that a client has acknowledged, but that their sending node may still write. Nobody may lock them
-    /// (`peers::late_acks`).
+    /// Acknowledged rows that their origin may still write, and that must not be locked. See `peers::late_acks`.
     acknowledged: Mutex<HashSet<LogId>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     rows: HashMap<LogId, InFlightMessage>,
-    /// Size of the messages in `rows`.
+    /// Total size of the messages in `rows`.
     bytes: u64,
-    /// Rows of which sessions without a connection have copies, by generation. Each list is bounded like the session's
-    /// inbox and its unacknowledged stanzas.
+    /// The copies kept by disconnected sessions, keyed by generation. Each list is bounded by the session's limits on
+    /// queued and unacknowledged stanzas.
     duplicates: HashMap<u64, Vec<(LogId, Origins)>>,
-    /// Rows from other nodes that were given back since the last complete replay. Those nodes may not know it yet.
+    /// Forwarded rows that were given back since the last complete replay. Their origins may not have been notified
+    /// yet.
     returned: HashSet<LogId>,
 }
 
-/// Sessions and nodes that have one row.
+/// The sessions and nodes that hold one row.
 #[derive(Debug, Default)]
 struct InFlightMessage {
-    /// Generations of the sessions on this node that have the row.
+    /// Generations of the local sessions that hold the row.
     local: SmallVec<[u64; 2]>,
-    /// Other nodes that the row was sent to.
+    /// Peers that the row was forwarded to.
     sent_to: SmallVec<[u64; 1]>,
-    /// Sessions that moved to another node with the row: full JID, node, and generation there.
+    /// Sessions that took the row with them to a peer, as `(full JID, node, generation on that node)`.
     transferred: Vec<(Jid, u64, u64)>,
-    /// Nodes that sent the row here and wait for its release.
+    /// Peers that sent the row here and are awaiting its release.
     origins: Origins,
-    /// Locked while other nodes are being asked. No session has the row through this lock yet, and another node may
-    /// still deliver it.
+    /// Whether the row is tentatively locked, pending agreement from peers. No session holds it through the lock yet,
+    /// and a peer may still deliver it.
     is_locked: bool,
-    /// The origins may have released the row while its session had no connection (`peers::late_acks`).
+    /// Whether the origins may have released the row while its session was disconnected. See `peers::late_acks`.
     is_orphaned: bool,
-    /// Size of the message, if known.
+    /// Message size, or 0 if unknown.
     bytes: u64,
 }
 
@@ -87,7 +88,7 @@ impl InFlightMessage {
         }
     }
 
-    /// Other nodes that the row was sent to, if no session here has it.
+    /// Returns the peers that the row was sent to, or nothing if it is held or locked locally.
     fn only_sent_to(&self) -> Vec<u64> {
         if !self.local.is_empty() || self.is_locked {
             return Vec::new();
@@ -110,7 +111,7 @@ impl State {
         }
     }
 
-    /// Notes a copy for a session without a connection. Returns false for any other session.
+    /// Records a copy for a disconnected session. Returns `false` if the session is connected.
     fn add_copy(&mut self, session: u64, row: LogId, origins: Origins) -> bool {
         match self.duplicates.get_mut(&session) {
             Some(duplicates) => {
@@ -123,7 +124,7 @@ impl State {
 }
 
 impl InFlight {
-    /// Number and size of the rows in flight.
+    /// Returns the number and total size of the rows in flight.
     pub(crate) fn usage(&self) -> LogUsage {
         let state = self.state.lock();
         LogUsage {
@@ -132,18 +133,18 @@ impl InFlight {
         }
     }
 
-    /// Whether nothing is known about any row. Otherwise other nodes may still report releases of rows.
+    /// Returns whether no rows are being tracked. Until then, peers may still report releases.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.rows.is_empty() && state.duplicates.is_empty() && self.acknowledged.lock().is_empty()
     }
 
-    /// Whether a session without a connection may have copies of rows.
+    /// Returns whether any disconnected session may have copies of rows.
     pub(crate) fn has_duplicates(&self) -> bool {
         !self.state.lock().duplicates.is_empty()
     }
 
-    /// Records that these local sessions, and sessions on these nodes, have the row.
+    /// Marks a row as in flight to the given local sessions and peers, replacing any previous holders.
     pub(crate) fn start(&self, row: LogId, sessions: &[u64], sent_to: SmallVec<[u64; 1]>, bytes: usize) {
         let mut state = self.state.lock();
         let sessions = sessions.iter().copied();
@@ -164,7 +165,7 @@ impl InFlight {
         state.rows.insert(row, entry);
     }
 
-    /// Records that more sessions get a row that others have already.
+    /// Adds local sessions and peers to a row's holders.
     pub(crate) fn add(&self, row: LogId, sessions: &[u64], sent_to: &[u64]) {
         let mut state = self.state.lock();
         let sessions = sessions.iter().copied();
@@ -179,8 +180,8 @@ impl InFlight {
         entry.sent_to.extend(sent_to.iter().copied());
     }
 
-    /// Records which sessions get the row, and stores it after that. Otherwise a replay could read the row first, and
-    /// send it a second time.
+    /// Marks a row as in flight and then stores it. In the opposite order, a concurrent replay could read the row and
+    /// deliver it twice.
     pub(crate) fn start_and_store<E>(
         &self,
         row: LogId,
@@ -199,7 +200,7 @@ impl InFlight {
         })
     }
 
-    /// Records that a local session has the row, which came from the node `origin`.
+    /// Records that a local session holds a row forwarded by the node `origin`.
     pub(crate) fn arrive(&self, row: LogId, session: u64, origin: u64) {
         let mut state = self.state.lock();
         if !state.add_copy(session, row, Origins::from_elem((origin, 0), 1)) {
@@ -209,8 +210,8 @@ impl InFlight {
         }
     }
 
-    /// Records that the local session `from` moves to another node and takes the row with it. `generation` is that of
-    /// the session there. The row stays in flight here until that node reports its release.
+    /// Records that the local session `from` is taking the row to `node`, where it will have `generation`. The row
+    /// stays in flight here until that node reports its release.
     pub(crate) fn transfer(&self, row: LogId, from: u64, session: &Jid, node: u64, generation: u64) {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();
@@ -218,10 +219,11 @@ impl InFlight {
         entry.transferred.push((session.clone(), node, generation));
     }
 
-    /// Records that a session moved here from `node` and brought the row. `generation` is that of the session here.
+    /// Records that a session brought the row here from `node`. `generation` is the session's local generation.
     ///
-    /// Returns true if the session left this node with the same row before, or if this node sent the row out and
-    /// still awaits its release. Then `node` is not an origin of the row: each node would wait for the other.
+    /// Returns `true` if the row has come back: either the session previously took it from this node, or this node
+    /// forwarded it and is still awaiting its release. In that case `node` is not added as an origin, since the two
+    /// nodes would wait for each other forever.
     pub(crate) fn arrive_transferred(&self, row: LogId, session: &Jid, node: u64, generation: u64) -> bool {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();
@@ -235,8 +237,8 @@ impl InFlight {
         is_back
     }
 
-    /// Records that a session has lost its connection. From now on it has copies, and other sessions may get the rows.
-    /// Returns the rows that no session keeps now, with the nodes to notify.
+    /// Converts a disconnected session's rows to copies, so that other sessions can receive them. Returns the released
+    /// rows and their origins.
     pub(crate) fn disconnect(&self, session: u64) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
         let (mut duplicates, mut freed) = (Vec::new(), Vec::new());
@@ -258,15 +260,15 @@ impl InFlight {
         freed
     }
 
-    /// Records that a session without a connection has dropped its copies, and all rows that came with it from another
-    /// node. Returns the rows that no session has now, with the nodes to notify.
+    /// Drops a disconnected session's copies, and any rows that it brought from another node. Returns the released rows
+    /// and their origins.
     pub(crate) fn drop_duplicates(&self, session: u64) -> Vec<(LogId, Origins)> {
         let freed = self.disconnect(session);
         self.state.lock().duplicates.insert(session, Vec::new());
         freed
     }
 
-    /// Records that a session has a connection again. Its copies are in flight again.
+    /// Puts a reconnected session's copies back in flight.
     pub(crate) fn reconnect(&self, session: u64) {
         let mut state = self.state.lock();
         for (row, origins) in state.duplicates.remove(&session).unwrap_or_default() {
@@ -277,7 +279,7 @@ impl InFlight {
         }
     }
 
-    /// Records that a session has ended. Returns the rows that no session has now, with the nodes to notify.
+    /// Removes a session that has ended. Returns the released rows and their origins.
     pub(crate) fn end(&self, session: u64) -> Vec<(LogId, Origins)> {
         self.reconnect(session);
         let freed = self.disconnect(session);
@@ -285,13 +287,14 @@ impl InFlight {
         freed
     }
 
-    /// Records that a local session gave the row back. Returns the nodes to notify if no session has the row now.
+    /// Records that a local session gave the row back undelivered. Returns the origins to notify if that released the
+    /// row.
     pub(crate) fn give_back(&self, row: LogId, session: u64) -> Origins {
         self.release_local(row, session, false)
     }
 
-    /// Records that a local session's client has acknowledged the row. Returns the nodes to notify if no session has it
-    /// now. A row from other nodes is blocked until [`Self::unblock`].
+    /// Records that a local session's client acknowledged the row. Returns the origins to notify if that released the
+    /// row. A row that came from a peer stays blocked until [`Self::unblock`].
     pub(crate) fn acknowledge(&self, row: LogId, session: u64) -> Origins {
         self.release_local(row, session, true)
     }
@@ -315,8 +318,8 @@ impl InFlight {
         origins
     }
 
-    /// Records that another node has released the row. `generation` is that of the session which took the row there; 0
-    /// if the row was sent there. Returns the nodes to notify if no session has the row now.
+    /// Records that `node` released the row. `generation` identifies the session that took the row there, or is 0 if
+    /// the row was forwarded. Returns the origins to notify if no holder remains.
     pub(crate) fn release_remote(&self, row: LogId, node: u64, generation: u64) -> Option<Origins> {
         let mut state = self.state.lock();
         let entry = state.rows.get_mut(&row)?;
@@ -333,8 +336,7 @@ impl InFlight {
         state.remove(row).map(|entry| entry.origins)
     }
 
-    /// Removes the nodes for which `is_gone` is true. Returns the rows that are released by that, with the nodes to
-    /// notify.
+    /// Removes the nodes that match `is_gone` from all rows. Returns the released rows and their origins.
     pub(crate) fn forget(&self, is_gone: impl Fn(u64) -> bool) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
         let mut freed = Vec::new();
@@ -352,32 +354,32 @@ impl InFlight {
         freed
     }
 
-    /// Releases a row that no session could take.
+    /// Releases a row that no session accepted.
     pub(crate) fn abandon(&self, row: LogId) {
         self.state.lock().remove(row);
     }
 
-    /// Whether a session of this node has just given the row back to another node.
+    /// Returns whether a local session recently gave the row back to a peer.
     pub(crate) fn is_returned(&self, row: LogId) -> bool {
         self.state.lock().returned.contains(&row)
     }
 
-    /// Notes that the whole log was replayed.
+    /// Clears the set of rows that were given back. Called once the whole log has been replayed.
     pub(crate) fn forget_returned(&self) {
         self.state.lock().returned.clear();
     }
 
-    /// Whether any session has the row, as far as this node knows.
+    /// Returns whether any session holds the row, as far as this node knows.
     pub(crate) fn is_known(&self, row: LogId) -> bool {
         self.state.lock().rows.contains_key(&row)
     }
 
-    /// Whether the row is in flight here although the nodes that sent it may no longer track it.
+    /// Returns whether the row is in flight here although its origins may no longer track it.
     pub(crate) fn is_orphaned(&self, row: LogId) -> bool {
         self.state.lock().rows.get(&row).is_some_and(|entry| entry.is_orphaned)
     }
 
-    /// Whether a session of this node has the row.
+    /// Returns whether a local session holds the row.
     pub(crate) fn is_here(&self, row: LogId) -> bool {
         self.state
             .lock()
@@ -386,7 +388,7 @@ impl InFlight {
             .is_some_and(|entry| !entry.local.is_empty())
     }
 
-    /// Rows that were sent to a node and that it has not released, in order.
+    /// Returns the rows forwarded to `node` that it has not released yet, in ascending order.
     pub(crate) fn sent_to(&self, node: u64) -> Vec<LogId> {
         let state = self.state.lock();
         let sent = state.rows.iter().filter(|(_, entry)| entry.sent_to.contains(&node));
@@ -395,7 +397,7 @@ impl InFlight {
         rows
     }
 
-    /// Other nodes that the row was sent to, if no session here has it. Empty for any other row.
+    /// Returns the peers that the row was sent to, or nothing if the row is unknown, or held or locked locally.
     pub(crate) fn only_sent_to(&self, row: LogId) -> Vec<u64> {
         let state = self.state.lock();
         state

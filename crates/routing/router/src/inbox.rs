@@ -1,17 +1,17 @@
-//! Queue of stanzas that wait for one session. Many producers, one consumer (the session's task), bounded.
+//! A session's inbox: a bounded multi-producer queue of stanzas, consumed by the session's task.
 //!
-//! A stanza may wait in one of five places:
+//! A stanza waits in one of five queues:
 //!
-//! | field | content |
-//! |---|---|
-//! | `queue` | stanzas that the session takes next |
-//! | `overflow` | stanzas that found the queue full. If a stanza has a row in the message log, only the row's number is kept. The rows are read when the queue is empty ([`InboxEvent::Rows`]) |
-//! | `held` | messages that must wait until the session has the stored ones |
-//! | `deferred_remote` | messages from other nodes that must wait until older messages are replayed from the log (`peers::backlog`) |
-//! | `deferred_direct` | stanzas for a session that has just moved to this node. They wait until the old node has forwarded everything (`peers::transfer`) |
+//! - `queue` has the stanzas that the session reads next.
+//! - `overflow` has those that did not fit. Stored messages *spill* to the log: only their row IDs are kept, and the
+//!   rows are read back once `queue` is empty ([`InboxEvent::Rows`]).
+//! - `held` has new messages that must wait until the stored ones are replayed.
+//! - `deferred_remote` has messages from peers that must wait until older rows are replayed (`peers::backlog`).
+//! - `deferred_direct` has stanzas for a session that just moved to this node, until its old node has forwarded
+//!   everything (`peers::transfer`).
 //!
-//! All of them together have room for a number of stanzas and for [`INBOX_BYTES_MAX`]. If the account's other sessions
-//! have many bytes, too, there is less room, but always for [`INBOX_BYTES_OWN`].
+//! The queues share a stanza limit and a size limit of [`INBOX_BYTES_MAX`]. The size limit shrinks while the account's
+//! other sessions are backlogged, but never below [`INBOX_BYTES_OWN`].
 
 mod deferred;
 mod delivery;
@@ -41,22 +41,23 @@ pub use permit::InboxPermit;
 pub use shared::{INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
 use shared::{SharedPart, StateLock};
 
-/// Size of the stanzas that may wait for one session, in bytes. The last one may exceed it. Further messages wait in the
-/// message log.
+/// Maximum size in bytes of the stanzas queued for one session. The last stanza may overshoot it, and further messages
+/// spill to the message log.
 pub const INBOX_BYTES_MAX: usize = 4 << 20;
-/// Size of the stanzas that a session takes at once, in bytes. It writes them together, so this also limits its output.
+/// Size limit in bytes for the batch that one poll returns. A batch is written as a unit, so this also bounds the
+/// session's output.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Bounded queue that wakes its session.
+/// A bounded stanza queue that wakes its session's task.
 #[derive(Debug)]
 pub struct Inbox {
     capacity: usize,
     state: StateLock,
-    /// Notified when the session has taken stanzas.
+    /// Notified whenever the session dequeues stanzas.
     taken: Notify,
-    /// Has a permit for each KiB of requests whose long answers may wait.
+    /// Budget for requests that are waiting to send a large response, at one permit per KiB.
     waiting_answers: Semaphore,
-    /// Locked while a long answer is being queued.
+    /// Held while a large response is being queued.
     answering: tokio::sync::Mutex<()>,
 }
 
@@ -67,39 +68,39 @@ struct State {
     queue_bytes: usize,
     /// Everything that did not fit into `queue`, in order.
     overflow: DeferredQueue,
-    /// The next rows of `overflow` are being read from the log.
+    /// Whether the next rows in `overflow` are being read from the log.
     is_reading: bool,
-    /// Messages that wait for stored ones.
+    /// Messages held back until the replay completes.
     held: Held,
     /// Direct stanzas for a session that is being transferred to this node. `None` when the transfer is complete.
     deferred_direct: Option<DeferredQueue>,
-    /// Messages from other nodes, deferred until older rows are replayed. `None` if nothing is deferred.
+    /// Messages from peers, deferred until older rows are replayed. `None` if nothing is deferred.
     deferred_remote: Option<DeferredQueue>,
     /// Reason to close the session. Set at most once.
     close: Option<StreamError>,
-    /// The session reads too slowly: it is closed without sending what is still queued.
+    /// Whether the session is being closed for reading too slowly, in which case queued stanzas are not sent.
     is_slow: bool,
-    /// The session has ended or was told to close. No more stanzas are accepted.
+    /// Whether the session has ended or was asked to close. A closed inbox accepts no stanzas.
     is_closed: bool,
-    /// The session takes no more stanzas, because it ends.
+    /// Whether the session is ending and has stopped reading.
     is_ending: bool,
-    /// The session was woken by [`Inbox::notify`].
+    /// Whether a wakeup from [`Inbox::notify`] is pending.
     is_notified: bool,
     waker: Option<Waker>,
-    /// Memory from the account, for what exceeds [`INBOX_BYTES_OWN`].
+    /// Reservation from the account's shared budget, for usage beyond [`INBOX_BYTES_OWN`].
     shared: SharedPart,
-    /// Fill that senders have added while the inbox was crowded, by their class and their hash.
+    /// The fill that each sender has added while the inbox was congested, keyed by class and sender hash.
     shares: BTreeMap<(Part, u64), u64>,
-    /// Rows of the strangers' messages that have come since the inbox was empty.
+    /// Rows received from strangers since the inbox was last empty.
     strangers_rows: BTreeSet<LogId>,
 }
 
-/// Event for the session.
+/// An event returned by polling an inbox.
 #[derive(Debug)]
 pub enum InboxEvent {
     /// The next stanzas were moved to the given buffer, in order. The buffer stays empty after [`Inbox::notify`].
     Stanzas,
-    /// Only rows of the message log are left: read them with [`crate::Router::read_overflow`].
+    /// Only message log rows remain. Read them with [`crate::Router::read_overflow`].
     Rows,
     /// The session must close.
     Close(StreamError),
@@ -118,13 +119,13 @@ impl Inbox {
         }
     }
 
-    /// Maximum number of stanzas in the queue.
+    /// Returns the maximum number of stanzas in the queue.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// Number of stanzas that wait, the overflowed and deferred ones included.
+    /// Returns the number of queued stanzas, including overflowed, held and deferred ones.
     #[must_use]
     pub fn waiting(&self) -> usize {
         let state = self.state.lock();
@@ -133,8 +134,8 @@ impl Inbox {
         state.queue.len() + state.overflow.len() + state.held.queue.len() + deferred.sum::<usize>()
     }
 
-    /// Size of the stanzas that wait, in bytes. Messages that are held back or deferred do not count: they may be queued
-    /// much later.
+    /// Returns the size of the queued stanzas in bytes. Messages waiting for a replay are excluded, because they may
+    /// not be released for a long time.
     #[must_use]
     pub fn waiting_bytes(&self) -> usize {
         let state = self.state.lock();
@@ -142,23 +143,24 @@ impl Inbox {
         state.bytes() - deferred_remote - state.held.queue.bytes()
     }
 
-    /// Whether messages for the session wait in the message log.
+    /// Returns whether messages for the session are waiting in the message log.
     #[must_use]
     pub fn is_overflowing(&self) -> bool {
         let state = self.state.lock();
         !state.overflow.is_empty() || state.held.has_rows()
     }
 
-    /// Queues a stanza. If the queue is nearly full, a stanza with a row in the message log waits there.
+    /// Queues a stanza. If the queue is nearly full, a stored message spills to the message log.
     ///
     /// # Errors
-    /// If the session has ended, or if the queue is full and the stanza has no row. In the second case the session is
-    /// closed, so that nobody waits for a slow reader.
+    /// Fails if the session has ended, or if the queue is full and the stanza has no row. The latter closes the
+    /// session, so that a slow reader never blocks senders.
     pub fn push(&self, delivery: Delivery) -> Result<(), Refused> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(Refused::Closed(delivery));
         }
+
         let (space, bytes_max) = (state.free_space(self.capacity), state.bytes_max());
         let is_for_log = state.is_for_log(&delivery, self.capacity);
         state.note_stranger(&delivery);
@@ -169,7 +171,7 @@ impl Inbox {
             deferred_direct,
             ..
         } = &mut *state;
-        let refused = match deferred_direct {
+        let result = match deferred_direct {
             Some(deferred_direct) => deferred_direct.put(delivery, space),
             None if held.must_wait(&delivery) => held.put(delivery, space, bytes_max),
             None if is_for_log || !overflow.is_empty() || queue.len() >= space => {
@@ -184,7 +186,7 @@ impl Inbox {
             }
         };
         drop(state);
-        refused.or_else(|delivery| self.evict(delivery))
+        result.or_else(|delivery| self.evict(delivery))
     }
 
     /// Closes a session that is too far behind.
@@ -201,7 +203,7 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Rows to read next: those among the first `limit` entries of the overflow.
+    /// Returns the rows to read next, taken from the first `limit` overflow entries.
     pub(crate) fn next_rows(&self, limit: usize) -> Vec<LogId> {
         let state = self.state.lock();
         let rows = state.overflow.iter().take(limit).filter_map(|waiting| match waiting {
@@ -211,13 +213,12 @@ impl Inbox {
         rows.collect()
     }
 
-    /// Moves overflowed stanzas to the queue, up to the first row that is missing in `read`, or until the queue has too
-    /// many bytes.
+    /// Moves overflowed stanzas to the queue, stopping at the byte limit or at the first row missing from `read`.
     pub(crate) fn refill(&self, read: HashMap<LogId, Stanza>) {
         self.refill_without(read, &[]);
     }
 
-    /// Like [`Self::refill`], but passes over rows that were removed from the log.
+    /// Like [`Self::refill`], but skips the rows in `removed`, which were deleted from the log.
     pub(crate) fn refill_without(&self, mut read: HashMap<LogId, Stanza>, removed: &[LogId]) {
         let mut state = self.state.lock();
         state.is_reading = false;
@@ -240,19 +241,19 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Closes the session because one of its overflowed rows is gone from the log. Another session has acknowledged
-    /// that row, so this one would have a gap.
+    /// Closes the session because a spilled row is no longer in the log. Another session acknowledged that row, so
+    /// continuing would leave a gap in this one's messages.
     pub(crate) fn close_after_gap(&self) {
         self.close_slow();
     }
 
-    /// Tells the session to close its stream with this error. Only the first reason counts.
+    /// Asks the session to close its stream with this error. The first reason wins.
     pub fn close(&self, reason: StreamError) {
         let waker = self.state.lock().begin_close(reason);
         wake(waker);
     }
 
-    /// Whether the session has ended or was told to close.
+    /// Returns whether the session has ended or was asked to close.
     pub fn is_closed(&self) -> bool {
         self.state.lock().is_closed
     }
@@ -266,8 +267,8 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Waits for an event and moves the next queued stanzas to `buffer`, which should be empty. Stanzas queued before the
-    /// reason to close are returned first.
+    /// Polls for the next event, moving a batch of stanzas into `buffer`, which should be empty. Stanzas queued before
+    /// a close request are returned first.
     pub fn poll(&self, cx: &mut Context<'_>, buffer: &mut VecDeque<Delivery>) -> Poll<InboxEvent> {
         let mut state = self.state.lock();
         if (state.queue.is_empty() || state.is_slow)
@@ -292,7 +293,7 @@ impl Inbox {
         Poll::Ready(InboxEvent::Stanzas)
     }
 
-    /// Waits for a reason to close or a notification. Leaves the stanzas in the queue.
+    /// Polls for a close request or a notification, without dequeuing stanzas.
     pub fn poll_signals(&self, cx: &mut Context<'_>) -> Poll<InboxEvent> {
         let mut state = self.state.lock();
         if let Some(reason) = state.close.take() {
@@ -305,8 +306,8 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// Removes and returns the next stanzas of a session that has no task any more, and separately the messages
-    /// that wait for stored ones. One lock covers both, so that a concurrent replay cannot leave older messages behind.
+    /// Drains the inbox of a session whose task has stopped, returning the queued stanzas and the held messages
+    /// separately. Both are taken under one lock, so that a concurrent replay cannot leave older messages behind.
     pub(crate) fn take_parts(&self) -> (VecDeque<Waiting>, VecDeque<Waiting>) {
         let mut state = self.state.lock();
         let waiting = state.drain();
@@ -320,7 +321,7 @@ impl Inbox {
         waiting
     }
 
-    /// Closes the inbox. Returns the stanzas in it, and apart from them the messages that wait for stored ones.
+    /// Closes the inbox, returning the queued stanzas and the held messages separately.
     pub(crate) fn close_and_take_parts(&self) -> (VecDeque<Waiting>, VecDeque<Waiting>) {
         self.set_ending();
         let mut state = self.state.lock();
@@ -333,14 +334,14 @@ impl Inbox {
 }
 
 impl State {
-    /// Size of all stanzas that wait, in bytes.
+    /// Returns the total size of the stanzas in all queues.
     fn bytes(&self) -> usize {
         let deferred = [&self.deferred_direct, &self.deferred_remote];
         let deferred = deferred.into_iter().flatten().map(DeferredQueue::bytes);
         self.queue_bytes + self.overflow.bytes() + self.held.queue.bytes() + deferred.sum::<usize>()
     }
 
-    /// Number of stanzas that may wait: `capacity`, or none while they have too many bytes.
+    /// Returns the effective stanza limit: `capacity`, or 0 while the inbox is at its byte limit.
     fn free_space(&self, capacity: usize) -> usize {
         if self.bytes() < self.bytes_max() { capacity } else { 0 }
     }
@@ -350,7 +351,7 @@ impl State {
         self.queue.push_back(delivery);
     }
 
-    /// Moves the next stanzas of the queue to `buffer`: all, or the first ones if they have many bytes.
+    /// Moves up to roughly `BATCH_BYTES` of stanzas from the queue to `buffer`.
     fn take_batch(&mut self, buffer: &mut VecDeque<Delivery>) {
         if self.queue_bytes <= BATCH_BYTES && buffer.is_empty() {
             std::mem::swap(&mut self.queue, buffer);
@@ -367,8 +368,7 @@ impl State {
         self.queue_bytes -= taken;
     }
 
-    /// Appends a stanza behind all others: to the queue while that has fewer than `capacity` stanzas, else to the
-    /// overflow.
+    /// Appends an entry to the queue if it has space and nothing has overflowed, or to the overflow otherwise.
     fn append(&mut self, waiting: Waiting, capacity: usize) {
         match waiting {
             Waiting::Whole(delivery) if self.overflow.is_empty() && self.queue.len() < capacity => {
@@ -408,12 +408,12 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// Stream error for a client that reads too slowly.
+/// Returns the stream error for a client that reads too slowly.
 #[must_use]
 pub fn slow_reader() -> StreamError {
     StreamError::with_text(
         protocol::StreamCondition::ResourceConstraint,
-        "too many stanzas wait for this client; it does not read fast enough",
+        "too many queued stanzas; the client is not reading fast enough",
     )
 }
 

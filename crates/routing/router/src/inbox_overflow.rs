@@ -1,6 +1,6 @@
-//! Messages that did not fit into a session's inbox. They are read from the log when the client has taken the others.
+//! Reads messages that overflowed a session's inbox back from the log once the client has caught up.
 //!
-//! So a burst of messages that is faster than the client neither closes its stream nor fills the server's memory.
+//! This absorbs bursts that outpace the client, without closing its stream or exhausting the node's memory.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -12,25 +12,26 @@ use storage::{LogId, StorageError, StoredMessage};
 
 use crate::{Account, Replayer, Router, Session, carbons, message_store, peers::FlushStatus};
 
-/// Overflowed stanzas whose rows are read together. Fewer are read if they are large.
+/// Maximum number of overflow entries per read. Fewer are read if the messages are large.
 const OVERFLOW_BATCH: usize = 100;
-/// Delay before rows are read again, after the database or another node did not answer.
+/// Delay before retrying a read after the database or a peer failed to respond.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// Reads the next rows of a session's overflow into its inbox. If there are none, sends the session the next stored
-    /// messages. Called on [`crate::InboxEvent::Rows`].
+    /// Refills a session's inbox from its overflow rows, or replays the next page of stored messages if there are none.
+    /// Called on [`crate::InboxEvent::Rows`].
     pub fn read_overflow(self: &Arc<Self>, session: &Arc<Session>) {
         let (router, session) = (self.clone(), session.clone());
         self.cluster_state().spawn(async move {
             if session.inbox.needs_next_page() {
                 return router.replayer.replay_next(&router, &session).await;
             }
+
             let (mut wanted, mut seen) = (session.inbox.next_rows(OVERFLOW_BATCH), HashSet::new());
             wanted.retain(|row| seen.insert(*row));
             let rows = router.replayer.read_rows(&session.account, &wanted).await;
             let Some((rows, missing)) = rows.unwrap_or_else(|error| {
-                tracing::warn!(target: "router", %error, "could not read messages for a slow client; retrying in 1 s");
+                tracing::warn!(target: "router", %error, "failed to read messages for slow client; retrying in 1 s");
                 None
             }) else {
                 return retry_later(session);
@@ -41,7 +42,9 @@ impl Router {
                 Some((row.id, carbons::for_session(&session, message)))
             });
             let read: HashMap<_, _> = read.collect();
-            // A stranger must not end a session with a message that another client acknowledges first.
+
+            // A stranger must not be able to close a session by sending a message that another client acknowledges
+            // first.
             let is_no_gap = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_of_stranger(*row);
             let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_no_gap);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
@@ -55,9 +58,10 @@ impl Router {
 }
 
 impl Replayer {
-    /// Reads these rows of the account's log in order, until a page is full. Another client may have acknowledged some;
-    /// these are still in the archive. Also returns the rows that are deleted. Returns
-    /// `None` if rows are missing and another node may still write them.
+    /// Reads up to a page of the `wanted` rows, in order. Rows that another client has acknowledged are still found if
+    /// they are archived.
+    ///
+    /// Returns the rows found and the IDs of deleted rows, or `None` if a peer may still write the missing ones.
     async fn read_rows(
         &self,
         account: &Account,
@@ -73,14 +77,14 @@ impl Replayer {
         if missing.is_empty() {
             return Ok(Some((rows, missing)));
         }
-        // All nodes are asked: the one that appended the row may have another ID by now.
+        // Query every peer, because the node that appended the row may have a different ID by now.
         let flush_status = self.forwarder.flush_status(self.cluster_state.peers().nodes()).await;
         let (rows, missing) = read().await?;
         Ok((missing.is_empty() || flush_status == FlushStatus::All).then_some((rows, missing)))
     }
 }
 
-/// Refills the inbox with nothing after a delay. Then the session asks for its rows again.
+/// Schedules an empty refill, which makes the session request its rows again.
 fn retry_later(session: Arc<Session>) {
     tokio::spawn(async move {
         tokio::time::sleep(RETRY_DELAY).await;

@@ -1,4 +1,4 @@
-//! New accounts whose users were invited by another user of this server. Both become contacts.
+//! Connects a newly invited account to the local user who invited it.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use storage::AccountId;
 use crate::Router;
 
 impl Router {
-    /// Makes a new account and the one that invited it contacts of each other. The features inform their clients.
+    /// Makes a new account and its inviter mutual contacts. The subscriptions feature notifies their clients.
     pub async fn make_contacts(self: &Arc<Self>, new: (AccountId, &Jid), inviter: (AccountId, &Jid)) {
         let [new, inviter] = [new, inviter].map(|(id, jid)| self.accounts().get_or_insert(id, jid));
         let cx = self.context();

@@ -1,47 +1,24 @@
-//! Routes stanzas between local clients, services and other nodes, and keeps the table of live sessions.
+//! Stanza routing between local clients, services and peer nodes, and the table of live sessions.
 //!
-//! This crate knows no SQL, Raft, TLS or HTTP. Its README describes the components.
+//! This crate is independent of SQL, Raft, TLS and HTTP. Its README describes the components.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | assembly | `core_components`, `extensions` |
-//! | stanzas with several recipients | `multicast` |
-//! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
-//! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
-//! | stages, and those that the router provides | `stage`, `builtin` |
-//! | interfaces to abuse prevention | `abuse` |
-//! | rules and hooks of administrators; events for other programs | `policy`; `message_events` |
-//! | stanzas that programs send for an account | `on_behalf` |
-//! | choosing the service of the recipient's domain | `service`, `hosts` |
-//! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
-//! | messages: the choice of sessions | `deliver`; copies for other clients: `carbons` |
-//! | contacts and strangers | `trust` |
-//! | author, recipient and visible text, for all content barriers | `view`; requested events and results: `solicited` |
-//! | rules and hooks | `policy`; for PubSub notifications: `published` |
-//! | addresses that users have written to | `correspondents` |
-//! | room for strangers and contacts in the inbox of a session | `admission` |
-//! | which messages are stored, archived and copied | `message_rules` |
-//! | interfaces to push and hibernation | `devices`, `hibernation`; what a user must see: `attention` |
-//! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
-//! | presence | `presence` |
-//! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
-//! | stanzas for one session | `inbox`; messages that do not fit into it: `inbox_overflow`; time of late ones: `delay` |
-//! | start and end of a session | `bind`, `session_end`; validity of its login: `access` |
-//! | keeping in-memory copies in line with the database | `resync` |
-//! | replay of stored messages | `available`, without those of `archive_reads` |
-//! | sessions that a login above the session limit replaces | `suspended` |
-//! | live sessions | `session_table`, `directory`, `session`, `session_stats`, `stanza_capture`, `recent_recipients` |
-//! | the way of each message, for operators | `trace` |
-//! | accounts in memory | `accounts`, `account` |
-//! | accounts that see each other's presence | `audience` |
-//! | accounts and hosts that are deleted | `removal` |
-//! | accounts that were invited | `invited` |
-//! | sessions on other nodes | `peers` |
-//! | shared groups | `sharing` |
-//! | extensions of the protocol | `feature`, `ports`, `features`, `context`, `flow` |
+//! Protocol extensions plug in as a [`Feature`], which filters stanzas and handles IQ requests, or as a [`Service`],
+//! which receives every stanza addressed to a domain. Both access the server through a [`Context`].
 //!
-//! A [`Feature`] filters stanzas and answers requests; a [`Service`] receives all stanzas for a domain. Both act
-//! through their [`Context`].
+//! The main modules, by area:
+//!
+//! - Assembly: `core_components`, `extensions`
+//! - Stanza pipeline: `slow_stanzas`, `sender_queues`, `route`, `stage`, `builtin`, `filter`
+//! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable`
+//! - Stored messages: `message_rules`, `message_store`, `pending_acks`, `in_flight`, `available` (replay)
+//! - Sessions: `bind`, `access`, `session`, `session_end`, `directory`, `session_table`
+//! - Backpressure: `inbox`, `inbox_overflow`, `admission`
+//! - Accounts: `account`, `accounts` (cache), `sharing` (shared groups), `resync`, `removal`
+//! - Trust and content policy: `trust`, `correspondents`, `view`, `policy`, `published`, `solicited`
+//! - Extension points: `feature`, `ports`, `service`, `context`, `abuse`, `devices`, `hibernation`
+//! - Integrations: `message_events`, `on_behalf`
+//! - Cross-node delivery: `peers`
+//! - Diagnostics: `trace`, `session_stats`, `stanza_capture`
 
 mod abuse;
 mod access;
@@ -192,7 +169,7 @@ pub use undeliverable::{
 };
 pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 
-/// The encoding of frames, for extensions that send or store values of their own.
+/// Frame encoding, for extensions that send or store their own values.
 pub mod frame {
     pub use base::rpc::encode;
 
@@ -210,17 +187,17 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &trace::UNWRITTEN,
 ];
 
-/// Size at which a list is cut if it goes to another server, in bytes. Some servers close the stream for a stanza of more
-/// than 128 KiB.
+/// Size in bytes at which a list in a response to a remote server is truncated. Some servers close the stream if a
+/// stanza exceeds 128 KiB.
 pub const REMOTE_ANSWER_BYTES: usize = 120 * 1024;
 
-/// XEPs that routing follows.
+/// XEPs that the router itself implements.
 pub const XEPS: &[Xep] = &[Xep(334, "1.0.0")];
 
-/// Future in a box, for traits and tables of async functions.
+/// A boxed `'static` future, for use in trait objects and function tables.
 pub type BoxFuture<T> = futures_util::future::BoxFuture<'static, T>;
 
-/// Routes the stanzas of one server.
+/// A node's entry point for stanzas, session lifecycle events and cluster events.
 pub struct Router {
     storage: Storage,
     hosts: Arc<Hosts>,
@@ -338,133 +315,133 @@ impl Router {
         router
     }
 
-    /// The database.
+    /// Returns the database handle.
     #[must_use]
     pub fn storage(&self) -> &Storage {
         &self.storage
     }
 
-    /// The domains whose accounts are on this server.
+    /// Returns the table of virtual hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         &self.hosts
     }
 
-    /// Local accounts.
+    /// Returns the cache of local accounts.
     #[must_use]
     pub fn accounts(&self) -> &Accounts {
         &self.accounts
     }
 
-    /// Live sessions.
+    /// Returns the directory of this node's live sessions.
     #[must_use]
     pub fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// Services by domain.
+    /// Returns the registry of services, keyed by domain.
     #[must_use]
     pub fn services(&self) -> &Services {
         &self.services
     }
 
-    /// Features, in the order in which they are called.
+    /// Returns the installed features, in call order.
     #[must_use]
     pub fn features(&self) -> &Features {
         &self.features
     }
 
-    /// Forwards stanzas to other nodes, and accounts for the stored messages that are in flight there.
+    /// Returns the component that forwards stanzas to peers and tracks the stored messages in flight to them.
     #[must_use]
     pub fn forwarder(&self) -> &Forwarder {
         &self.forwarder
     }
 
-    /// The sessions of all nodes.
+    /// Returns the cluster-wide session table.
     #[must_use]
     pub fn session_table(&self) -> &SessionTable {
         &self.session_table
     }
 
-    /// The current index, and the session tables that tell guests from accounts.
+    /// Returns the shared group state.
     #[must_use]
     pub fn sharing(&self) -> &Sharing {
         &self.sharing
     }
 
-    /// Searches the delivery traces of all nodes.
+    /// Returns the component that searches delivery traces across all nodes.
     #[must_use]
     pub fn trace_search(&self) -> &TraceSearch {
         &self.trace_search
     }
 
-    /// Records delivery traces and writes them to the database.
+    /// Returns the component that records and stores delivery traces.
     #[must_use]
     pub fn tracer(&self) -> &Tracer {
         &self.tracer
     }
 
-    /// Classifies senders as trusted, contacts or strangers.
+    /// Returns the policy that classifies senders as trusted, contacts or strangers.
     #[must_use]
     pub fn trust_policy(&self) -> &TrustPolicy {
         &self.trust_policy
     }
 
-    /// Ensures that every session is backed by a valid login.
+    /// Returns the component that validates logins and closes revoked sessions.
     #[must_use]
     pub fn access(&self) -> &AccessControl {
         &self.access
     }
 
-    /// Divides each session's inbox between classes of senders.
+    /// Returns the admission control for session inboxes.
     #[must_use]
     pub fn admission(&self) -> &Admission {
         &self.admission
     }
 
-    /// Creates the events about messages that webhooks and feeds deliver.
+    /// Returns the producer of message events for webhooks and feeds.
     #[must_use]
     pub fn message_events(&self) -> &MessageEvents {
         &self.message_events
     }
 
-    /// Writes messages to the log, which holds both offline messages and archives.
+    /// Returns the writer for the message log, which holds both offline messages and archives.
     #[must_use]
     pub fn message_log(&self) -> &MessageLog {
         &self.message_log
     }
 
-    /// Replays stored messages to sessions, ahead of newer ones.
+    /// Returns the component that replays stored messages to sessions.
     #[must_use]
     pub fn replayer(&self) -> &Replayer {
         &self.replayer
     }
 
-    /// Moves sessions between nodes.
+    /// Returns the component that moves sessions between nodes.
     #[must_use]
     pub fn transfers(&self) -> &Transfers {
         &self.transfers
     }
 
-    /// Closes this node's sessions while it is fenced, and republishes them when it joins a cluster.
+    /// Returns the component that closes local sessions on a fenced node and republishes them when it joins a cluster.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The handle that features and services get.
+    /// Creates a handle for features and services.
     #[must_use]
     pub fn context(self: &Arc<Self>) -> Context {
         self.context_for(None)
     }
 
-    /// Like [`Self::context`], with the [initiator](Flow::initiator) of the stanzas that it sends.
+    /// Like [`Self::context`], but attributes the stanzas sent through the handle to an [initiator](Flow::initiator).
     pub fn context_for(self: &Arc<Self>, initiator: Option<Jid>) -> Context {
         let router = self.clone();
         Context { router, initiator }
     }
 
-    /// Informs the features that their settings may have changed.
+    /// Notifies all features that their settings may have changed.
     pub async fn announce_settings(self: &Arc<Self>) {
         let cx = self.context();
         for feature in self.features.iter() {
@@ -472,12 +449,12 @@ impl Router {
         }
     }
 
-    /// Other nodes and their sessions.
+    /// Returns this node's view of its peers and their sessions.
     pub fn cluster_state(&self) -> &Arc<ClusterState> {
         &self.cluster_state
     }
 
-    /// Settings of the router.
+    /// Returns the settings that the router was created with.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings

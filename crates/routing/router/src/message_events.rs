@@ -1,4 +1,4 @@
-//! Events about messages, for other programs. An event is written in the commit of the message's row, if it has one.
+//! Message events for webhooks and feeds. If a message is stored, its event is written in the same commit.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::{
     message_store,
 };
 
-/// Whether a message is worth an event: it has readable content, a subject, an attachment, a reaction or a retraction. No
-/// further element makes it less so, because a sender could add that.
+/// Returns whether a message warrants an event: it has readable content, a subject, an attachment, a reaction, a
+/// retraction or an invitation. No element can suppress the event, since a sender could add it deliberately.
 #[must_use]
 pub fn is_news(message: &Stanza) -> bool {
     let is_content = |child: &Child| {
@@ -28,7 +28,7 @@ pub fn is_news(message: &Stanza) -> bool {
     matches!(message.kind, Kind::Message(kind) if kind != MessageType::Error) && message.children.iter().any(is_content)
 }
 
-/// The texts of a message's elements with this name, in all languages, one after another.
+/// Joins the text of all language variants of the child element `name` with newlines.
 pub(crate) fn text_in_all_languages(message: &Stanza, name: &str) -> Option<String> {
     let texts = message
         .children
@@ -38,7 +38,7 @@ pub(crate) fn text_in_all_languages(message: &Stanza, name: &str) -> Option<Stri
     texts.reduce(|all, next| all + "\n" + &next)
 }
 
-/// The contents of a message, as events and hooks show them.
+/// Extracts a message's content in the form used by events and hooks.
 #[must_use]
 pub fn content_of(message: &Stanza) -> Content {
     let text = |name| text_in_all_languages(message, name);
@@ -49,7 +49,7 @@ pub fn content_of(message: &Stanza) -> Content {
     }
 }
 
-/// Creates the events about messages that webhooks and feeds deliver.
+/// Produces the message events that webhooks and feeds deliver.
 pub struct MessageEvents {
     storage: Storage,
     hosts: Arc<Hosts>,
@@ -67,7 +67,8 @@ impl MessageEvents {
         }
     }
 
-    /// The host that an address belongs to: its own, or the one above its local service. Empty if there is none.
+    /// Returns the host that a JID belongs to: its own domain, or the parent host of its local service. Returns an
+    /// empty string if there is none.
     #[must_use]
     pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
         match address.domain() {
@@ -77,7 +78,7 @@ impl MessageEvents {
         }
     }
 
-    /// Whether a message for a local account needs the event `message.sent`. Those of rooms have their own.
+    /// Returns whether a message to a local account needs a `message.sent` event. Rooms emit their own events.
     pub(crate) fn is_new_message(&self, flow: &Flow<'_>) -> bool {
         self.storage.events().are_wanted(EventType::MessageSent)
             && flow.sender.is_none_or(|sender| !sender.account.is_self_test)
@@ -87,13 +88,14 @@ impl MessageEvents {
             && flow.stanza.kind != Kind::Message(MessageType::Groupchat)
     }
 
-    /// The event `message.sent`. `id` is that of the message; `stanza_id` is its row at a local recipient.
+    /// Builds a `message.sent` event. `id` identifies the message, and `stanza_id` is its row in a local recipient's
+    /// log.
     pub(crate) fn sent_event(&self, message: &Stanza, id: LogId, stanza_id: Option<LogId>) -> Option<NewEvent> {
         let is_wanted = self.storage.events().are_wanted(EventType::MessageSent);
         is_wanted.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
     }
 
-    /// The event `message.offline`, for the message of a row.
+    /// Builds a `message.offline` event for the message stored as `row`.
     pub(crate) fn offline_event(&self, message: &Stanza, row: LogId) -> Option<NewEvent> {
         let is_wanted = self.storage.events().are_wanted(EventType::MessageOffline);
         let id = is_wanted.then(|| self.storage.log().next_id())?;
@@ -107,7 +109,11 @@ impl MessageEvents {
         id: LogId,
         stanza_id: Option<LogId>,
     ) -> Option<NewEvent> {
-        let from = message.from.as_ref().filter(|_| is_news(message))?;
+        if !is_news(message) {
+        return None;
+        }
+
+        let from = message.from.as_ref()?;
         let to = message.to.as_ref();
         let data = event(MessageData {
             from: from.as_str().to_owned(),
@@ -121,10 +127,10 @@ impl MessageEvents {
         events.create_for_message(id, hosts, &data, || Some(content_of(message)))
     }
 
-    /// Writes the event of a message that has no row. Its acknowledgement waits for that.
+    /// Publishes the event for a message that has no row. The sender's ack is withheld until the event is committed.
     ///
     /// # Errors
-    /// If the message log cannot queue the event.
+    /// Fails if the message log cannot queue the event.
     pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
         let then = message_store::settling(flow.ack_guard());
@@ -134,7 +140,7 @@ impl MessageEvents {
         Ok(())
     }
 
-    /// Writes `message.offline` for the new messages that the last session of an account leaves behind.
+    /// Publishes `message.offline` for the new messages that are still undelivered when an account's last session ends.
     pub(crate) fn publish_left_behind<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a Waiting>) {
         for waiting in waiting {
             if let Waiting::Whole(delivery) = waiting
@@ -150,7 +156,7 @@ impl MessageEvents {
 }
 
 impl Context {
-    /// The host that an address belongs to: [`MessageEvents::host_of`].
+    /// Returns the host that a JID belongs to. See [`MessageEvents::host_of`].
     #[must_use]
     pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
         self.router.message_events.host_of(address)

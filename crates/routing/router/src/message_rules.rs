@@ -1,5 +1,4 @@
-//! Rules for messages: which ones wait for offline clients, which ones archives keep, and which ones the account's
-//! other clients get, too.
+//! Rules that determine which messages are stored offline, archived and carbon-copied.
 
 use protocol::{
     Child, Kind, MessageType, Stanza, ns,
@@ -9,7 +8,7 @@ use protocol::{
     },
 };
 
-/// Elements with encrypted messages: of OMEMO, and of PGP in its new and its old form.
+/// Elements that carry encrypted content, in the current and legacy forms of OMEMO and OpenPGP.
 const ENCRYPTED: [(&str, &str); 4] = [
     ("encrypted", "eu.siacs.conversations.axolotl"),
     ("encrypted", "urn:xmpp:omemo:2"),
@@ -17,9 +16,11 @@ const ENCRYPTED: [(&str, &str); 4] = [
     ("x", "jabber:x:encrypted"),
 ];
 
-/// Whether a message should be stored: a chat or normal message with content, unless its sender forbids it (XEP-0334
-/// `no-store`). Chat states alone, headlines, errors and messages of rooms are not stored (XEP-0160 §3). Copies and
-/// stored messages that a client has asked for are not stored again.
+/// Returns whether a message should be stored: it is a chat or normal message with content and no `no-store` hint
+/// (XEP-0334).
+///
+/// Standalone chat states, headlines, errors and groupchat messages are not stored (XEP-0160 §3). Nor are carbons and
+/// query results, which duplicate another message.
 #[must_use]
 pub fn should_store(stanza: &Stanza) -> bool {
     let Kind::Message(MessageType::Normal | MessageType::Chat) = stanza.kind else {
@@ -36,15 +37,14 @@ pub fn should_store(stanza: &Stanza) -> bool {
     })
 }
 
-/// Whether a message belongs in the archives of its sender and its recipient (XEP-0313 §6.1.1): one that is part of a
-/// conversation. The others are only stored until they are delivered.
+/// Returns whether a message is part of a conversation, and so belongs in the sender's and recipient's archives
+/// (XEP-0313 §6.1.1). Other stored messages are only kept until delivery.
 #[must_use]
 pub fn should_archive(stanza: &Stanza) -> bool {
     should_store(stanza) && !Hint::NoPermanentStore.is_in(stanza) && stanza.children.iter().any(is_conversation)
 }
 
-/// Whether the account's other clients get a copy of a message (XEP-0280 §6.1). Errors have a rule of their own
-/// (`carbons`).
+/// Returns whether a message is eligible for carbons (XEP-0280 §6.1). Errors follow a separate rule in `carbons`.
 pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
     let is_chat = match stanza.kind {
         Kind::Message(MessageType::Chat) => true,
@@ -60,12 +60,12 @@ pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
     is_chat || stanza.children.iter().any(is_for_chats)
 }
 
-/// Whether a message only tells what its sender does at the moment, such as typing, or is a copy of such a message.
+/// Returns whether a message only conveys momentary state, such as typing, or is a carbon of such a message.
 #[must_use]
 pub fn is_transient(stanza: &Stanza) -> bool {
     let is_state =
         |stanza: &Stanza| !is_second_hand(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT);
-    // Rooms and their servers add some elements to each message.
+    // Ignore the metadata that rooms and their servers add to every message.
     let is_no_content = |child: &Child| {
         [ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS, ns::OCCUPANT_ID, ns::DELAY].contains(&child.ns())
             || child.is("thread", ns::CLIENT)
@@ -79,51 +79,49 @@ pub fn is_transient(stanza: &Stanza) -> bool {
     }
 }
 
-/// Whether a message has something from one person for another: a text, an invitation, or a call (XEP-0353). Typing
-/// notifications, receipts and the like are not.
+/// Returns whether a message has content intended for a human: text, an invitation or a call (XEP-0353). Typing
+/// notifications, receipts and the like do not count.
 #[must_use]
 pub fn has_readable_content(message: &Stanza) -> bool {
     message.children.iter().any(is_readable)
 }
 
-/// Whether an element is [readable content](has_readable_content).
+/// Returns whether an element is [readable content](has_readable_content).
 pub(crate) fn is_readable(child: &Child) -> bool {
     match child.name() {
         "body" => child.is_in(ns::CLIENT),
         "propose" => child.ns().starts_with(ns::JINGLE_MESSAGE_PREFIX),
         "x" if child.is_in(ns::CONFERENCE) => true,
-        // Without a payload, OMEMO only exchanges keys.
+        // An OMEMO message without a payload is only a key exchange.
         "encrypted" if !child.to_element().elements().any(|part| part.name == "payload") => false,
         name => ENCRYPTED.iter().any(|(known, ns)| *known == name && child.is_in(ns)),
     }
 }
 
-/// Whether a message is a copy of another one, or was sent because the client has asked for it: from an archive, or
-/// from the offline messages (XEP-0013 §2.4).
+/// Returns whether a message is a carbon, or the result of querying an archive or the offline queue (XEP-0013 §2.4).
 pub(crate) fn is_second_hand(stanza: &Stanza) -> bool {
     carbons::is_carbon(stanza) || is_archive_result(stanza) || stanza.has("offline", ns::OFFLINE)
 }
 
-/// Whether a message is a result of a query of an archive (XEP-0313 §4.2).
+/// Returns whether a message is an archive query result (XEP-0313 §4.2).
 pub fn is_archive_result(stanza: &Stanza) -> bool {
     let mut children = stanza.children.iter();
     children.any(|child| child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX))
 }
 
-/// Whether somebody in a room has sent the message to one person there. The room sends it to all clients that have
-/// joined.
+/// Returns whether this is a private message from a room occupant, which the room already sends to every joined client.
 fn is_from_occupant(stanza: &Stanza) -> bool {
     let is_full = stanza.from.as_ref().is_some_and(|from| !from.is_bare());
     let mut children = stanza.children.iter();
     is_full && children.any(|child| child.is("x", ns::MUC_USER) && !is_invitation(child))
 }
 
-/// Whether a room passes an invitation on (XEP-0045 §7.8.2).
+/// Returns whether the element is a mediated room invitation (XEP-0045 §7.8.2).
 pub(crate) fn is_invitation(child: &Child) -> bool {
     child.is("x", ns::MUC_USER) && child.to_element().find("invite", ns::MUC_USER).is_some()
 }
 
-/// Whether the element is content that clients show later, too.
+/// Returns whether the element is content that clients display in conversation history.
 fn is_conversation(child: &Child) -> bool {
     match child.ns() {
         ns::CLIENT => child.name() == "body" || is_subject(child),
@@ -136,12 +134,12 @@ fn is_conversation(child: &Child) -> bool {
     }
 }
 
-/// Whether the element is a subject with a text.
+/// Returns whether the element is a non-empty subject.
 fn is_subject(child: &Child) -> bool {
     child.name() == "subject" && !child.text().is_empty()
 }
 
-/// Whether the element is typical of chats.
+/// Returns whether the element is a payload typically used in instant messaging.
 fn is_for_chats(child: &Child) -> bool {
     matches!(child.ns(), ns::CHAT_STATES | ns::RECEIPTS | ns::MARKERS) || is_conversation(child)
 }
@@ -163,7 +161,8 @@ mod tests {
         format!("<{name} xmlns='urn:xmpp:hints'/>")
     }
 
-    /// Letters: `w` waits for offline clients, `a` is archived, `s` is copied when it is sent, `r` when it is received.
+    /// Expected flags: `w` waits in the offline queue, `a` is archived, `s` is copied when sent, `r` is copied when
+    /// received.
     #[test]
     fn each_kind_of_message_has_its_place() {
         for (kind, inside, expected) in [
@@ -230,7 +229,7 @@ mod tests {
             ),
             ("normal", INVITATION.to_owned(), "wasr"),
             ("chat", format!("{BODY}{OCCUPANT}"), "was"),
-            // The message itself is stored already.
+            // The original message is already stored.
             (
                 "chat",
                 format!("<sent xmlns='urn:xmpp:carbons:2'>{FORWARDED}</sent>"),
@@ -257,7 +256,7 @@ mod tests {
                 ('r', should_copy(&stanza, Carbon::Received)),
             ]
             .into_iter()
-            .filter_map(|(letter, is_so)| is_so.then_some(letter))
+            .filter_map(|(flag, applies)| applies.then_some(flag))
             .collect();
             assert_eq!(found, expected, "{xml}");
         }

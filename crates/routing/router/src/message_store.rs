@@ -1,4 +1,4 @@
-//! Stored messages: functions that write them to the log and read them. `message_rules` says which ones are stored.
+//! Writes messages to the message log and reads them back. `message_rules` decides which messages are stored.
 
 use std::sync::Arc;
 
@@ -32,12 +32,12 @@ impl MessageLog {
         }
     }
 
-    /// Adds a message to the log of its recipient, as the row `id`. Settles `ack_guard` when the row is in the database.
-    /// `is_archived`: see [`Self::is_archived`]. The events are written with the row.
+    /// Appends a message to the recipient's log as row `id`, committing `events` with it. Settles `ack_guard` after the
+    /// commit. `is_archived` is the result of [`Self::is_archived`].
     ///
     /// # Errors
-    /// `resource-constraint` if too many messages wait for the database. The sender's stanza is then acknowledged, because
-    /// the sender gets the error.
+    /// Returns `resource-constraint` if the write queue is full. The stanza is still acknowledged, because the sender
+    /// receives the error.
     pub(crate) fn append(
         &self,
         router: &Arc<Router>,
@@ -64,11 +64,10 @@ impl MessageLog {
         Ok(())
     }
 
-    /// Adds a message to the archive of the account that sends it, as the row `id`. Settles `ack_guard` when the row is
-    /// in the database.
+    /// Appends a message to the sender's archive as row `id`. Settles `ack_guard` after the commit.
     ///
     /// # Errors
-    /// As `append`.
+    /// See `append`.
     pub(crate) fn append_sent(
         &self,
         router: &Arc<Router>,
@@ -87,7 +86,7 @@ impl MessageLog {
         Ok(())
     }
 
-    /// Slows the sender's stream down while many messages wait for the database.
+    /// Applies backpressure to the sender's stream while the write queue is backlogged.
     pub fn throttle_sender(&self, flow: &Flow<'_>) {
         if let Some(sender) = flow.sender {
             sender.throttle(self.storage.log().pause(flow.stanza.size()));
@@ -98,7 +97,7 @@ impl MessageLog {
     ///
     /// # Errors
     ///
-    /// `resource-constraint` if too many messages wait for the database.
+    /// Returns `resource-constraint` if the write queue is full.
     pub fn queue(
         &self,
         row: StoredMessage,
@@ -109,14 +108,12 @@ impl MessageLog {
         queued.map_err(|error| not_queued(&error))
     }
 
-    /// Whether a message comes into the archive of an account that has received or sent it.
+    /// Returns whether a message that `account` sent or received belongs in its archive.
     pub fn is_archived(&self, account: &Account, stanza: &Stanza, direction: LogDirection) -> bool {
-        let archive = self
-            .features
-            .ports()
-            .archive
-            .as_deref()
-            .filter(|_| !account.is_anonymous);
+        if account.is_anonymous {
+        return false;
+        }
+        let archive = self.features.ports().archive.as_deref();
         archive.is_some_and(|feature| feature.should_archive(account, stanza, direction))
     }
 
@@ -133,9 +130,10 @@ impl MessageLog {
         }
     }
 
-    /// Stores a message that its client may not have received, and that has no row yet. The row gets the ID from the
-    /// time at which the message was sent. So the message keeps its time, and its place among the others. Nothing is
-    /// stored if the message must not be, or if the account's quota is full.
+    /// Stores a message that has no row yet and that the client may not have received.
+    ///
+    /// The row ID is derived from the send time, which preserves the message's timestamp and order. Does nothing if the
+    /// message is not storable or the account is over quota.
     pub async fn store_delivery(&self, router: &Arc<Router>, session: &Session, delivery: &mut Delivery) {
         let account = &session.account;
         let id = delivery.storable_id(self.storage.clock());
@@ -150,11 +148,12 @@ impl MessageLog {
                 return;
             }
         }
+
         let bytes = delivery.stanza.size();
         let stored = account
             .in_flight()
             .start_and_store(id, &[session.generation], SmallVec::new(), bytes, || {
-                // If it belonged in the archive, it would have a row already.
+                // Not archived: a message that belongs in the archive would already have a row.
                 self.append(router, account, id, &delivery.stanza, false, (Vec::new(), None))
             });
         if stored.is_ok() {
@@ -163,36 +162,36 @@ impl MessageLog {
         }
     }
 
-    /// Deletes a message that a session has locked, also from the archive, because its sender is blocked.
+    /// Deletes a blocked sender's message, which `session` has locked, from both the offline queue and the archive.
     pub fn discard_message(&self, session: &Session, row: LogId) {
         let storage = self.storage.clone();
         self.cluster_state.spawn(async move {
             if let Err(error) = storage.waiting().delete_messages(&[row]).await {
-                tracing::warn!(target: "router", %error, "could not delete a message of a blocked sender");
+                tracing::warn!(target: "router", %error, "failed to delete message from blocked sender");
             }
         });
         session.release_message(row);
     }
 }
 
-/// Serialises a stanza for the message log.
+/// Serializes a stanza for the message log.
 pub fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(stanza.size());
     stanza.write_standalone(&mut bytes);
     bytes
 }
 
-/// A function for the end of a commit, which allows the acknowledgement.
+/// Returns a commit callback that settles `ack_guard` on success.
 pub(crate) fn settling(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), StorageError>) + Send + 'static {
     move |result| match (result, ack_guard) {
         (Ok(()), Some(ack_guard)) => ack_guard.settle(),
         (Ok(()), None) => {}
-        // The guard is dropped. So the stanza is never acknowledged, and its sender sends it again.
-        (Err(error), _) => tracing::error!(target: "router", %error, "could not store a message"),
+        // Dropping the guard leaves the stanza unacknowledged, so the sender will retransmit it.
+        (Err(error), _) => tracing::error!(target: "router", %error, "failed to store message"),
     }
 }
 
-/// The error for the sender of a message that the log has not taken.
+/// Converts a failure to queue a message for the log into an error for its sender.
 pub(crate) fn not_queued(error: &StorageError) -> StanzaError {
     match error {
         StorageError::Full | StorageError::Closed => queue_full(),
@@ -200,11 +199,10 @@ pub(crate) fn not_queued(error: &StorageError) -> StanzaError {
     }
 }
 
-/// Adds the stanza ID (XEP-0359), which is the number of the row. So the ID is the same however the message is
-/// delivered.
+/// Adds the row ID as the stanza ID (XEP-0359), so that the ID is the same on every delivery path.
 ///
-/// A message that is neither shown nor archived gets none, such as a key of OMEMO. Clients ask the archive for the
-/// messages after the last ID that they have seen, and that fails if the archive does not have it (XEP-0313 §4.3.2).
+/// Messages that are neither displayed nor archived, such as OMEMO key exchanges, get no ID. Clients query the archive
+/// starting from the last ID they saw, which fails if that ID is not in the archive (XEP-0313 §4.3.2).
 pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
     if !crate::has_readable_content(stanza) && !crate::should_archive(stanza) && should_store(stanza) {
         return;
@@ -216,14 +214,14 @@ pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
     stanza.children.push(Child::from_element(&id.to_element()));
 }
 
-/// Parses the message of a row, and adds its stanza ID and the time at which it was sent (XEP-0160 §2). Returns `None`
-/// and logs an error if the stanza is damaged.
+/// Parses a stored message and adds its stanza ID and send time (XEP-0160 §2). Logs an error and returns `None` if the
+/// stanza is corrupt.
 #[must_use]
 pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
-        .inspect_err(|error| tracing::error!(target: "router", id = %row.id, ?error, "a stored message is damaged"))
+        .inspect_err(|error| tracing::error!(target: "router", id = %row.id, ?error, "stored message is corrupt"))
         .ok()?;
-    // An imported message may have the stanza ID of the account's old server.
+    // An imported message may carry a stanza ID from the account's previous server.
     stanza_id::strip(&mut stanza, &account.jid);
     add_stanza_id(account, &mut stanza, row.id);
     add_delay(
@@ -239,6 +237,6 @@ fn queue_full() -> StanzaError {
     base::metrics::MESSAGES_REFUSED_FOR_STORAGE.increment();
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "the server's database is too slow at the moment; send the message again later",
+        "the server's database is overloaded; resend the message later",
     )
 }

@@ -1,4 +1,4 @@
-//! Stanzas to the server that name several recipients (XEP-0033). A feature makes one stanza for each of them.
+//! Multicast (XEP-0033): stanzas sent to a host with a list of recipients, which a feature expands into one copy each.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use protocol::{Kind, Stanza};
 
 use crate::{Flow, Router, Verdict};
 
-/// Replaces a stanza that names several recipients with one copy for each. If they are not allowed, none is sent.
+/// Replaces a multicast stanza with one copy per recipient. If the expansion is rejected, no copies are sent.
 pub fn expand_multicast<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     if !is_for_server(router, &flow.stanza) {
         return Verdict::Continue;
@@ -32,7 +32,7 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
     is_host && !matches!(stanza.kind, Kind::Iq(_))
 }
 
-/// Sends one copy with the same filters, costs and errors as a stanza that a client has sent itself.
+/// Sends one copy, subject to the same filters, rate limit costs and errors as a stanza sent directly.
 async fn send_one(router: &Arc<Router>, copy: Stanza, original: &Flow<'_>) {
     let mut flow = Flow::new(copy, original.sender);
     flow.number = original.number;

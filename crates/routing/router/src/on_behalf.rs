@@ -1,7 +1,7 @@
-//! Stanzas that a program sends in the name of an account: by the REST API, or as a privileged component.
+//! Sends stanzas on behalf of an account, for the REST API and privileged components.
 //!
-//! They take the way of a client's stanzas, so they get all that those get: filters, rules, archives, carbons and push.
-//! Their session lasts for one stanza. It has the bare JID, and is in no directory.
+//! These stanzas follow the same path as a client's, including filters, rules, archives, carbons and push. Each uses a
+//! temporary session that has the account's bare JID and is not listed in the directory.
 
 use std::{
     collections::VecDeque,
@@ -19,27 +19,28 @@ use crate::{
     pending_requests::{PendingRequest, message_key, new_id},
 };
 
-/// The [mechanism](ClientInfo::mechanism) of such a session.
+/// The [mechanism](ClientInfo::mechanism) reported by these temporary sessions.
 pub(crate) const NO_LOGIN: &str = "none";
 
-/// A message or a request that is on its way.
+/// A handle for awaiting the outcome of a message or request that was sent on behalf of an account.
 pub struct Sent {
     session: Arc<Session>,
     pending: PendingRequest,
-    /// The id with which it is answered, if it is a request.
+    /// The ID that the response will carry, or `None` for a message.
     request_id: Option<String>,
 }
 
 impl Router {
-    /// Sends a message or an IQ request from the bare JID of an account. Later stanzas cannot overtake it.
+    /// Sends a message or IQ request from an account's bare JID. Later stanzas cannot overtake it.
     ///
     /// # Errors
-    /// If this node cannot send anything now. The stanza was not sent.
+    /// Fails without sending the stanza if this node is inactive or has too many pending requests.
     pub async fn send_as(self: &Arc<Self>, account: &Arc<Account>, mut stanza: Stanza) -> Result<Sent, StanzaError> {
         let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait);
         if !self.is_active() {
-            return Err(busy("this server is cut off from its cluster; try another one"));
+            return Err(busy("this node is cut off from its cluster; try another node"));
         }
+
         let _work = self.cluster_state().begin_work();
         stanza.from = Some(account.jid.clone());
         stanza.to.get_or_insert_with(|| account.jid.clone());
@@ -50,7 +51,8 @@ impl Router {
         let key = request_id.clone();
         let key = key.unwrap_or_else(|| message_key(&account.jid, stanza.id.as_deref().unwrap_or_default()));
         let pending = self.own_requests.pending.add(key, &stanza);
-        let pending = pending.map_err(|_| busy("too many requests wait for an answer"))?;
+        let pending = pending.map_err(|_| busy("too many pending requests"))?;
+
         let session = self.session_for(account);
         let number = session.pending_acks.number(1);
         Box::pin(self.clone().handle(session.clone(), stanza, Some(number))).await;
@@ -81,11 +83,13 @@ impl Router {
 }
 
 impl Sent {
-    /// Waits until a message is where a client would get its acknowledgement (XEP-0198), or until a request is answered.
-    /// Returns the answer, which may be an error. A message has none unless this server refuses it.
+    /// Waits for the response to a request, or until a message reaches the point at which a client would get an ack
+    /// (XEP-0198).
+    ///
+    /// Returns the response, which may be an error stanza. A message only has one if this server rejects it.
     ///
     /// # Errors
-    /// [`in_doubt`] after `limit`.
+    /// Returns [`in_doubt`] once `limit` has elapsed.
     pub async fn answer(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
         let (session, request_id) = (&self.session, self.request_id.as_deref());
         let answer = async {
@@ -97,15 +101,15 @@ impl Sent {
             }
         };
         let answer = timeout(limit, answer).await.map_err(|_| StanzaError {
-            text: Some("there was no confirmation in time; the stanza may still arrive".into()),
+            text: Some("timed out waiting for confirmation; the stanza may still be delivered".into()),
             ..in_doubt()
         })?;
-        // A room sends its error just before it lets the message count as handled.
+        // Check once more, because a room sends its error just before it marks the message as handled.
         Ok(answer.or_else(|| self.pending.answer.try_recv().ok()))
     }
 }
 
-/// Waits for an error, or for the result of a request.
+/// Waits for an error stanza or the request's result to arrive in the session's inbox.
 async fn answer_in_inbox(session: &Session, request_id: Option<&str>) -> Option<Stanza> {
     let mut taken = VecDeque::new();
     while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll(cx, &mut taken)).await {

@@ -1,7 +1,8 @@
-//! Stanzas of a client that may not be acknowledged yet (XEP-0198 §4), because their data is not in the database.
+//! Withholds stream management acks (XEP-0198 §4) for a client's stanzas until their data is committed.
 //!
-//! A bounce exists only in memory, so a client must never see a count that covers a bounced message before it has the
-//! bounce. The bounce is registered before its message stops being pending, and then limits each count:
+//! Bounces exist only in memory, so a client must never see a handled count that covers a bounced message before it has
+//! received the bounce. A bounce is registered before its message stops being pending, and then limits the count as
+//! follows:
 //!
 //! | the bounce is | `<a/>` | `<resumed/>` | `<failed/>` |
 //! |---|---|---|---|
@@ -20,7 +21,7 @@ use tokio::sync::Notify;
 
 use crate::{Delivery, Router, Session};
 
-/// Stanzas of one stream that still wait for a commit, oldest first.
+/// The stanzas on one stream that are still waiting for a commit, oldest first.
 #[derive(Debug, Default)]
 pub struct PendingAcks {
     state: Mutex<State>,
@@ -30,15 +31,16 @@ pub struct PendingAcks {
 #[derive(Debug, Default)]
 struct State {
     queue: VecDeque<PendingStanza>,
-    /// Bounces that the client has not acknowledged. The limits of the inbox and the outbox bound their number.
+    /// Bounces that the client has not acknowledged. Bounded by the inbox and outbox limits.
     bounces: Vec<Bounce>,
-    /// Grows when stanza numbers are reused, so that a late commit does not settle a new stanza with the same number.
+    /// Incremented when resumption reuses stanza numbers, so that a late commit cannot settle a new stanza with the
+    /// same number.
     era: u32,
-    /// The last answer to the client acknowledged fewer stanzas than it had sent. It gets another answer later.
+    /// Whether the last `<a/>` covered fewer stanzas than the client had sent, so that another must follow.
     is_answer_due: bool,
 }
 
-/// Number of a stanza on its stream, which is valid until the client resumes the stream.
+/// A stanza's sequence number on its stream, valid until the client resumes the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StanzaNumber {
     number: u32,
@@ -48,7 +50,7 @@ pub(crate) struct StanzaNumber {
 #[derive(Debug)]
 struct PendingStanza {
     number: u32,
-    /// Commits that the stanza still waits for.
+    /// Number of commits that the stanza is still waiting for.
     commits_due: u32,
 }
 
@@ -60,13 +62,14 @@ struct Bounce {
 }
 
 impl PendingAcks {
-    /// Number of the `received` stanzas before the first pending one. It ignores bounces, so never send it to a client.
+    /// Returns how many of the `received` stanzas precede the first pending one. This ignores bounces, so it must never
+    /// be sent to a client.
     #[must_use]
     pub fn count(&self, received: u32) -> u32 {
         self.state.lock().count(received)
     }
 
-    /// The count for `<a/>`. If it is less than `received`, the session is woken when it grows.
+    /// Returns the count for `<a/>`. If it is less than `received`, the session is woken when the count advances.
     #[must_use]
     pub fn count_for_answer(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
@@ -75,7 +78,7 @@ impl PendingAcks {
         count
     }
 
-    /// The count for `<failed/>`, once the stream cannot be resumed.
+    /// Returns the count for `<failed/>`, once the stream can no longer be resumed.
     ///
     /// Returns `None` if a bounce may or may not have arrived: a count that excludes its message could be lower than an
     /// `<a/>` that the client has seen.
@@ -88,13 +91,13 @@ impl PendingAcks {
         Some(state.count_before_bounces(received, |_| true))
     }
 
-    /// Wraps the error for the stanza that was just received as `number`. The caller must queue it.
+    /// Prepares the bounce for the stanza just received as `number`. The caller must queue the returned delivery.
     #[must_use]
     pub fn bounce_latest(&self, number: Option<u32>, error: Stanza) -> Delivery {
         self.bounce(number.map(|number| self.number(number)), error)
     }
 
-    /// Wraps the error for a stanza. If that is a message, it does not count as handled until the client has the error.
+    /// Prepares the bounce for a stanza. A bounced message does not count as handled until the client has the error.
     pub(crate) fn bounce(&self, number: Option<StanzaNumber>, error: Stanza) -> Delivery {
         let mut delivery = Delivery::new(error);
         let mut state = self.state.lock();
@@ -132,14 +135,14 @@ impl PendingAcks {
         }
     }
 
-    /// Number of pending stanzas.
+    /// Returns the number of pending stanzas.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.state.lock().queue.len()
     }
 
-    /// Returns the number of handled stanzas for a client that resumes its stream (XEP-0198 §5), and forgets the
-    /// pending ones. The client sends those again, with the same numbers.
+    /// Returns the handled count for a resuming client (XEP-0198 §5) and discards the pending stanzas, which the client
+    /// will retransmit under the same numbers.
     pub fn rewind(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
         let count = state.count_before_bounces(received, |bounce| bounce.is_temporary);
@@ -162,24 +165,24 @@ impl PendingAcks {
         }
     }
 
-    /// Number of a stanza that has just been received.
+    /// Tags the sequence number of a newly received stanza with the current era.
     pub(crate) fn number(&self, number: u32) -> StanzaNumber {
         let era = self.state.lock().era;
         StanzaNumber { number, era }
     }
 
-    /// Whether the client has not resumed its stream since it sent the stanza. Otherwise it sends the stanza again.
+    /// Returns `false` if the client has resumed its stream since sending the stanza, and will therefore retransmit it.
     pub(crate) fn is_current(&self, number: StanzaNumber) -> bool {
         self.state.lock().era == number.era
     }
 
-    /// Forgets commits that a stanza waits for, because its sender gets an error. Returns true if the client waits for
-    /// an answer and the count has grown.
+    /// Cancels `commits` of a bounced stanza's pending commits. Returns `true` if the count advanced and the client is
+    /// owed an ack.
     pub(crate) fn release(&self, number: StanzaNumber, commits: u32) -> bool {
         self.subtract(number, commits)
     }
 
-    /// Records that the stanza waits for one more commit. A stanza that is handled slowly may do so after later ones.
+    /// Adds a pending commit to a stanza. A slow stanza may add commits after later stanzas have added theirs.
     fn hold(&self, StanzaNumber { number, era }: StanzaNumber) {
         let mut state = self.state.lock();
         if state.era != era {
@@ -192,12 +195,12 @@ impl PendingAcks {
         }
     }
 
-    /// Records one commit. Returns true if the client waits for an answer and the count has grown.
+    /// Records one completed commit. Returns `true` if the count advanced and the client is owed an ack.
     fn settle(&self, number: StanzaNumber) -> bool {
         self.subtract(number, 1)
     }
 
-    /// Subtracts commits from those that a stanza waits for, and removes the first stanzas that wait for nothing now.
+    /// Reduces a stanza's pending commits, then pops all fully settled stanzas from the front of the queue.
     fn subtract(&self, StanzaNumber { number, era }: StanzaNumber, commits: u32) -> bool {
         let mut state = self.state.lock();
         if state.era != era {
@@ -211,6 +214,7 @@ impl PendingAcks {
         while queue.front().is_some_and(|first| first.commits_due == 0) {
             queue.pop_front();
         }
+
         let has_grown = queue.len() < before;
         let must_answer = has_grown && std::mem::take(&mut state.is_answer_due);
         drop(state);
@@ -235,7 +239,7 @@ impl State {
         count
     }
 
-    /// Number of stanzas before the first pending one.
+    /// Returns the number of stanzas before the first pending one.
     fn count(&self, received: u32) -> u32 {
         self.queue
             .front()
@@ -243,10 +247,10 @@ impl State {
     }
 }
 
-/// Delays the acknowledgement of one stanza until its data is in the database.
+/// Withholds the ack for one stanza until its data is committed.
 ///
-/// If the guard is dropped without [`AckGuard::settle`], the stanza is never acknowledged, and its sender sends it
-/// again.
+/// If the guard is dropped without calling [`AckGuard::settle`], the stanza is never acknowledged and the sender
+/// retransmits it.
 #[derive(Debug)]
 pub struct AckGuard {
     session: Arc<Session>,
@@ -254,7 +258,7 @@ pub struct AckGuard {
 }
 
 impl AckGuard {
-    /// Creates a guard for the stanza with this number (from 1) on the session's stream.
+    /// Creates a guard for the stanza with this 1-based sequence number on the session's stream.
     #[must_use]
     pub fn new(session: &Arc<Session>, number: u32) -> Self {
         Self::numbered(session, session.pending_acks.number(number))
@@ -275,7 +279,7 @@ impl AckGuard {
 
     /// Queues a service's bounce for the guarded message. Call it before [`Self::settle`].
     ///
-    /// Returns false if the stream that sent the message is gone. The caller should then route the bounce.
+    /// Returns `false` if the stream that sent the message is gone. The caller should then route the bounce.
     #[must_use]
     pub fn try_bounce(&self, router: &Arc<Router>, error: &Stanza) -> bool {
         let session = &self.session;
@@ -292,7 +296,7 @@ impl AckGuard {
         true
     }
 
-    /// Allows the acknowledgement: the data is in the database, or need not be stored.
+    /// Releases the ack, because the data is committed or does not need to be stored.
     pub fn settle(self) {
         if self.session.pending_acks.settle(self.number) {
             self.session.inbox.notify();
@@ -304,7 +308,7 @@ impl AckGuard {
 mod tests {
     use super::*;
 
-    /// Notes a commit that the stanza waits for.
+    /// Adds a pending commit to the stanza with this number.
     fn hold(pending_acks: &PendingAcks, number: u32) -> StanzaNumber {
         let number = pending_acks.number(number);
         pending_acks.hold(number);
@@ -323,7 +327,7 @@ mod tests {
         assert_eq!(
             pending_acks.count_for_answer(7),
             4,
-            "the fifth waits for its second commit"
+            "the fifth stanza should still be waiting for its second commit"
         );
         assert!(pending_acks.settle(fifth));
         assert_eq!(pending_acks.count(7), 7);
@@ -385,7 +389,7 @@ mod tests {
         assert_eq!(pending_acks.count(2), 2);
         let second = hold(&pending_acks, 3);
         assert!(!pending_acks.settle(first) && !pending_acks.release(first, 1));
-        assert_eq!(pending_acks.count_for_answer(3), 2, "the second commit is due");
+        assert_eq!(pending_acks.count_for_answer(3), 2, "the second commit should still be pending");
         assert!(pending_acks.settle(second));
         assert_eq!(pending_acks.count(3), 3);
     }

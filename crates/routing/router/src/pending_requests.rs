@@ -1,4 +1,4 @@
-//! IQ requests that the server itself sends, and the answers to them.
+//! Tracks the IQ requests that the server itself sends, and matches responses to them.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -11,36 +11,36 @@ use crate::{
     peers::frame::{self, Frame},
 };
 
-/// Requests that may wait for an answer at a time. One takes some hundred bytes.
+/// Maximum number of outstanding requests. Each takes a few hundred bytes.
 const PENDING_MAX: usize = 100_000;
 
-/// Reason why a request has no result.
+/// The reason a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The recipient, or a server on the way, answered with an error.
-    #[error("the recipient answered with the error {}", .0.condition.as_str())]
+    /// The recipient or an intermediate server returned an error.
+    #[error("the recipient returned an error: {}", .0.condition.as_str())]
     Refused(StanzaError),
-    /// There was no answer in time.
-    #[error("no answer in time")]
+    /// No response arrived in time.
+    #[error("request timed out")]
     Timeout,
-    /// Too many requests wait for an answer.
-    #[error("too many requests wait for an answer")]
+    /// Too many requests are outstanding.
+    #[error("too many pending requests")]
     TooMany,
 }
 
-/// Requests that wait for an answer, by the id of their stanza; messages that wait for an error, by [`message_key`].
+/// Outstanding requests keyed by stanza ID, and messages that may still bounce keyed by [`message_key`].
 #[derive(Clone, Default)]
 pub(crate) struct PendingRequests(Arc<Mutex<HashMap<String, Pending>>>);
 
 struct Pending {
-    /// Sender of the request, one of our addresses.
+    /// The local JID that sent the request.
     from: Option<Jid>,
-    /// Recipient of the request. Only its answer counts.
+    /// The request's recipient. Responses from any other JID are ignored.
     to: Option<Jid>,
     answer: oneshot::Sender<Stanza>,
 }
 
-/// One pending request. Dropping it removes it from the table.
+/// A handle to one outstanding request, which is unregistered on drop.
 pub(crate) struct PendingRequest {
     requests: PendingRequests,
     id: String,
@@ -67,8 +67,8 @@ impl PendingRequests {
         })
     }
 
-    /// Passes an answer to the waiting request. Returns false if there is none. A forged answer is dropped, and the
-    /// request keeps waiting.
+    /// Completes the request with this ID, returning `false` if there is none. A spoofed response is dropped and leaves
+    /// the request pending.
     fn answer(&self, id: &str, answer: &Stanza) -> bool {
         let mut requests = self.0.lock();
         let Some(pending) = requests.get(id) else { return false };
@@ -76,7 +76,7 @@ impl PendingRequests {
             && answer.to == pending.from
             && let Some(pending) = requests.remove(id)
         {
-            // The caller may have stopped waiting at this moment.
+            // The caller may have just stopped waiting.
             let _ = pending.answer.send(answer.clone());
         }
         true
@@ -90,11 +90,12 @@ impl Drop for PendingRequest {
 }
 
 impl Router {
-    /// Sends an IQ request from an address of this server (a host, a service, or the bare JID of an account) and waits
-    /// for the answer, on whatever node the recipient is. The request gets an id of its own.
+    /// Sends an IQ request from a local JID (a host, a service or an account's bare JID) and waits for the response.
+    /// The recipient may be on any node. The request is assigned a fresh ID.
     ///
     /// # Errors
-    /// An error from the recipient, no answer within `limit`, or too many requests at a time.
+    /// Fails if the recipient returns an error, no response arrives within `limit`, or too many requests are
+    /// outstanding.
     pub async fn request(self: &Arc<Self>, request: Stanza, limit: Duration) -> Result<Stanza, RequestError> {
         self.own_requests.request_for(self, request, limit, None).await
     }
@@ -116,7 +117,7 @@ impl OwnRequests {
         }
     }
 
-    /// Like [`Router::request`], with the [initiator](crate::Flow::initiator) of the request.
+    /// Like [`Router::request`], but attributes the request to an [initiator](crate::Flow::initiator).
     pub(crate) async fn request_for(
         &self,
         router: &Arc<Router>,
@@ -139,8 +140,8 @@ impl OwnRequests {
         }
     }
 
-    /// Takes an answer to a request of this server, or passes it to the node that sent the request. Returns false for
-    /// other stanzas.
+    /// Consumes a response to one of this server's requests, forwarding it if a peer sent the request. Returns `false`
+    /// for any other stanza.
     pub(crate) fn take_answer(&self, stanza: &Stanza) -> bool {
         if let (Kind::Message(MessageType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to) {
             return to.is_bare() && self.pending.answer(&message_key(to, id), stanza);
@@ -149,14 +150,18 @@ impl OwnRequests {
         else {
             return false;
         };
-        // Answers to clients have a full JID. Those for other domains belong to the requests of other servers.
-        let is_ours = to.is_bare() && self.services.is_local(to.domain());
-        let Some(node) = node_of(id).filter(|_| is_ours) else {
+        // A response to a full JID is for a client, and one to another domain is for a remote server.
+        if !to.is_bare() || !self.services.is_local(to.domain()) {
+        return false;
+        }
+
+        let Some(node) = node_of(id) else {
             return false;
         };
         if self.pending.answer(id, stanza) {
             return true;
         }
+
         let peers = self.cluster_state.peers();
         if peers.is_standalone() || node == peers.me() || !peers.nodes().contains(&node) {
             return false;
@@ -166,7 +171,7 @@ impl OwnRequests {
         true
     }
 
-    /// An answer that arrived at another node.
+    /// Handles a response that a peer received and forwarded here.
     pub(crate) fn on_answer(&self, answer: &Stanza) {
         if let Some(id) = &answer.id {
             self.pending.answer(id, answer);
@@ -174,17 +179,17 @@ impl OwnRequests {
     }
 }
 
-/// The key of a message that a program sends for an account. The message keeps its id.
+/// Returns the table key for a message sent on behalf of an account. Unlike a request, such a message keeps its own ID.
 pub(crate) fn message_key(account: &Jid, id: &str) -> String {
     format!("{account} {id}")
 }
 
-/// Creates an id that contains the node's number and cannot be guessed.
+/// Generates an unguessable stanza ID that embeds the node ID.
 pub(crate) fn new_id(node: u64) -> String {
     format!("{node:x}-{}", base::random::hex_id())
 }
 
-/// The node in an id of [`new_id`].
+/// Extracts the node ID from a stanza ID generated by [`new_id`].
 fn node_of(id: &str) -> Option<u64> {
     let (node, random) = id.split_once('-')?;
     (random.len() == 32).then(|| u64::from_str_radix(node, 16).ok())?

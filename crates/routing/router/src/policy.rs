@@ -1,4 +1,4 @@
-//! The places at which the rules and hooks of administrators decide. They see a stanza once, where it enters the server.
+//! Enforces administrator-defined rules and hooks. They see each stanza once, at the point where it enters the server.
 
 use std::sync::Arc;
 
@@ -7,20 +7,21 @@ use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{Content, Context, Flow, Router, Session, StanzaView, Verdict, without_error_content};
 
-/// Rules and hooks. An error is a refusal, for the sender.
+/// Evaluates rules and hooks. An error means that the action is rejected, and is returned to the sender.
 #[async_trait]
 pub trait Policy: Send + Sync {
-    /// Applies the rules without waiting. Returns the stanza's replacement if they rewrite it.
+    /// Applies the rules synchronously, returning a replacement if they rewrite the stanza.
     ///
     /// # Errors
-    /// If a rule refuses the stanza.
+    /// Fails if a rule rejects the stanza.
     fn apply_rules(&self, router: &Router, view: &StanzaView<'_>) -> Result<Option<Stanza>, StanzaError>;
 
-    /// Whether a hook may have to be asked about a stanza.
+    /// Returns whether any hook may apply to a stanza.
     fn has_hooks(&self, router: &Router, view: &StanzaView<'_>) -> bool;
 
-    /// Asks the hooks, and returns the stanza's replacement if they rewrite it. `relayed_to` are its
-    /// [final recipients](crate::Service::final_recipients) behind a room; `client` is its sender, if local.
+    /// Calls the hooks, returning a replacement if they rewrite the stanza. `relayed_to` holds the [final
+    /// recipients](crate::Service::final_recipients) if a room relays the stanza, and `client` is the sender if it is
+    /// local.
     async fn ask_hooks(
         &self,
         router: &Router,
@@ -29,20 +30,20 @@ pub trait Policy: Send + Sync {
         client: Option<&Session>,
     ) -> Result<Option<Stanza>, StanzaError>;
 
-    /// Applies the rules to a stanza that a room passes on to a user whom only the room knows.
+    /// Applies the rules to a stanza that a room relays to a user whose JID only the room knows.
     ///
     /// # Errors
-    /// If a rule refuses it, or would change it.
+    /// Fails if a rule rejects the stanza or would rewrite it.
     fn check_passed_on(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError>;
 
-    /// Applies the rules for entering to a user who gets the address `occupant` in another way: by a change of the
-    /// nickname, or by a post.
+    /// Applies the join rules to a user who obtains the JID `occupant` without joining, by changing nicknames or by
+    /// posting.
     ///
     /// # Errors
-    /// If a rule refuses it.
+    /// Fails if a rule rejects the occupant.
     fn check_occupant(&self, router: &Router, user: &Jid, occupant: &Jid) -> Result<(), StanzaError>;
 
-    /// Asks the rules and hooks whether a user may create a room.
+    /// Checks whether the rules and hooks allow `creator` to create a room.
     async fn check_new_room(&self, router: &Router, creator: &Jid, room: &Jid) -> Result<(), StanzaError>;
 }
 
@@ -51,7 +52,7 @@ impl Router {
         self.features().ports().policy.as_deref()
     }
 
-    /// Whether a stanza that enters the server may have to wait for a hook.
+    /// Returns whether an incoming stanza may have to wait for a hook.
     pub(crate) fn may_wait_for_hooks(&self, stanza: &Stanza) -> bool {
         self.policy()
             .is_some_and(|policy| policy.has_hooks(self, &StanzaView::new(stanza)))
@@ -75,7 +76,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
     Verdict::wait(async move {
         let verdict = consult_hooks(router, policy, flow).await;
         let outcome = enforce(verdict, &mut flow.stanza);
-        // A client that has resumed its stream meanwhile sends the stanza again.
+        // If the client resumed its stream in the meantime, it will retransmit the stanza.
         if let (Some(client), Some(number)) = (flow.sender, flow.number)
             && !client.pending_acks.is_current(number)
         {
@@ -85,7 +86,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
     })
 }
 
-/// Like [`apply_policy`], but skips stanzas that the block list is going to reject.
+/// Like [`apply_policy`], but skips stanzas that the blocklist is going to reject.
 pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     if router.blocklist().refuses(&flow.stanza) {
         return Verdict::Continue;
@@ -111,7 +112,7 @@ async fn consult_hooks(
     policy.ask_hooks(router, &view, &flow.screened_recipients, client).await
 }
 
-/// Returns whether the stanza proceeds.
+/// Returns whether the stanza proceeds, converting rejections that must not bounce into silent drops.
 fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
     match outcome {
         Err(error) if is_refused_silently(router, flow) => {
@@ -122,8 +123,8 @@ fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) 
     }
 }
 
-/// A client would show an error for each typing notification. A room elsewhere would remove its occupant, and a
-/// PubSub service its subscriber.
+/// Returns whether to drop a rejected stanza instead of bouncing it. A bounce would make a client display an error for
+/// every typing notification, a remote room remove its occupant, and a PubSub service remove its subscriber.
 fn is_refused_silently(router: &Router, flow: &Flow<'_>) -> bool {
     let is_for_room = || {
         flow.stanza
@@ -145,8 +146,10 @@ fn is_refused_silently(router: &Router, flow: &Flow<'_>) -> bool {
     }
 }
 
-/// Applies a verdict to a stanza. A refused error is still delivered, but only with its condition. So is an answer to a
-/// contact request or a cancellation, without its text, because both rosters must agree.
+/// Applies a verdict to a stanza.
+///
+/// Two kinds of rejected stanzas are stripped of their content and still delivered: errors, which keep only their
+/// condition, and subscription replies and cancellations, because both rosters must stay consistent.
 fn enforce(verdict: Result<Option<Stanza>, StanzaError>, stanza: &mut Stanza) -> Result<(), StanzaError> {
     use PresenceType::{Subscribed, Unsubscribe, Unsubscribed};
     match verdict {
@@ -160,12 +163,12 @@ fn enforce(verdict: Result<Option<Stanza>, StanzaError>, stanza: &mut Stanza) ->
     Ok(())
 }
 
-/// Rules and hooks, for rooms.
+/// Policy checks for rooms.
 impl Context {
     /// See [`Policy::check_passed_on`].
     ///
     /// # Errors
-    /// If a rule refuses the stanza.
+    /// Fails if a rule rejects the stanza.
     pub fn check_passed_on(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
         let policy = self.router.policy();
         let view = StanzaView::new(stanza).relayed_to(to);
@@ -175,7 +178,7 @@ impl Context {
     /// See [`Policy::check_occupant`].
     ///
     /// # Errors
-    /// If a rule refuses it.
+    /// Fails if a rule rejects the occupant.
     pub fn check_occupant(&self, user: &Jid, occupant: &Jid) -> Result<(), StanzaError> {
         let policy = self.router.policy();
         policy.map_or(Ok(()), |policy| policy.check_occupant(&self.router, user, occupant))
@@ -184,7 +187,7 @@ impl Context {
     /// See [`Policy::check_new_room`].
     ///
     /// # Errors
-    /// If a rule or a hook refuses it.
+    /// Fails if a rule or hook denies the creation.
     pub async fn check_new_room(&self, creator: &Jid, room: &Jid) -> Result<(), StanzaError> {
         match self.router.policy() {
             Some(policy) => policy.check_new_room(&self.router, creator, room).await,

@@ -1,4 +1,5 @@
-//! Ports: work that the router leaves to one feature. A feature takes a port in [`Feature::connect`](crate::Feature::connect).
+//! Ports are responsibilities that the router delegates to exactly one feature. A feature claims a port in
+//! [`Feature::connect`](crate::Feature::connect).
 
 use std::sync::Arc;
 
@@ -8,12 +9,12 @@ use storage::{HostId, LogDirection, LogId, PushService};
 
 use crate::{Account, Context, FilterResult, Flow, Policy, ReplayEnd, Session, Trust, UndeliveredMessage};
 
-/// The features behind the ports. A later feature replaces an earlier one.
+/// The features that implement each port. If several claim the same port, the last one wins.
 #[derive(Default)]
 pub struct Ports {
-    /// Offline storage. Without it, a message that no session takes is returned.
+    /// Offline storage. Without it, messages that no session accepts are bounced.
     pub message_store: Option<Arc<dyn MessageStore>>,
-    /// The archives of accounts.
+    /// Account archives (MAM).
     pub archive: Option<Arc<dyn Archive>>,
     /// Available and unavailable presence, and probes.
     pub presence: Option<Arc<dyn PresenceHandler>>,
@@ -23,12 +24,12 @@ pub struct Ports {
     pub multicast: Option<Arc<dyn Multicast>>,
     /// Push notifications.
     pub push: Option<Arc<dyn Push>>,
-    /// Rules and hooks of administrators.
+    /// Administrator-defined rules and hooks.
     pub policy: Option<Arc<dyn Policy>>,
 }
 
 impl Ports {
-    /// The handler for presence of this type. Errors go straight to their recipient.
+    /// Returns the handler for a presence type. Errors have none, and go straight to their recipient.
     pub fn handler_of(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
         match kind {
             PresenceType::Available | PresenceType::Unavailable | PresenceType::Probe => self.presence.as_deref(),
@@ -41,8 +42,8 @@ impl Ports {
 /// Offline storage (XEP-0160).
 #[async_trait]
 pub trait MessageStore: Send + Sync {
-    /// Stores a message that no session takes, and returns its row. Returns `None` if the message is dropped. An account
-    /// that does not exist is `None`: the sender must not notice.
+    /// Stores a message that no session accepted, returning its row, or `None` if it was dropped. `account` is `None`
+    /// if the recipient does not exist, which the sender must not be able to detect.
     async fn store_message(
         &self,
         cx: &Context,
@@ -50,8 +51,8 @@ pub trait MessageStore: Send + Sync {
         message: UndeliveredMessage,
     ) -> Result<Option<LogId>, StanzaError>;
 
-    /// Decides whether a message that sessions get may be stored as well. Must not wait for the database unless the
-    /// account's quota seems to be full. `sender` is the local client that sends the message now, if any.
+    /// Checks whether a message for live sessions may also be stored. Must not wait for the database unless the account
+    /// appears to be over quota. `sender` is the local session that is sending the message, if any.
     async fn check_quota(
         &self,
         cx: &Context,
@@ -60,29 +61,30 @@ pub trait MessageStore: Send + Sync {
         sender: Option<&Arc<Session>>,
     ) -> FilterResult;
 
-    /// Sends a session the next stored messages of its account: those after this row, or from the beginning.
+    /// Replays the page of stored messages that follows row `after`, or the first page if `after` is `None`.
     async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayEnd;
 }
 
-/// The archives of accounts (XEP-0313).
+/// Account archives (XEP-0313).
 pub trait Archive: Send + Sync {
-    /// Whether a message belongs in the archive of an account that has received or sent it.
+    /// Returns whether a message that `account` sent or received belongs in its archive.
     fn should_archive(&self, account: &Account, message: &Stanza, direction: LogDirection) -> bool;
 
-    /// A message has come into the archive of an account, as this row. It is still being written.
+    /// Called when a message is added to an account's archive as `row`, before the row is committed.
     fn message_archived(&self, cx: &Context, account: &Account, message: &Stanza, row: LogId, is_stranger: bool);
 
-    /// A message of a remote stranger has come into the compliance archive of a host.
+    /// Called when a message from a remote stranger is added to a host's compliance archive.
     fn stranger_recorded(&self, cx: &Context, host: HostId, message: &Stanza);
 }
 
-/// Presence of some types (RFC 6121 §3, §4).
+/// Handles a subset of the presence types (RFC 6121 §3, §4).
 #[async_trait]
 pub trait PresenceHandler: Send + Sync {
-    /// Handles presence of a local client.
+    /// Handles outbound presence from a local client.
     async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError>;
 
-    /// Handles presence for a local account. `None` is an account that does not exist: the sender must not notice.
+    /// Handles inbound presence for a local account. `account` is `None` if the recipient does not exist, which the
+    /// sender must not be able to detect.
     async fn presence_received(
         &self,
         cx: &Context,
@@ -94,42 +96,42 @@ pub trait PresenceHandler: Send + Sync {
 /// Presence subscriptions (RFC 6121 §3).
 #[async_trait]
 pub trait Subscriptions: PresenceHandler {
-    /// An account was created with an invitation of another local account. Both should be contacts of each other.
+    /// Makes an account that was created through an invitation and its local inviter mutual contacts.
     async fn account_invited(&self, cx: &Context, new: &Arc<Account>, inviter: &Arc<Account>);
 
-    /// A local contact of the account is about to be deleted, and the account's roster still has a subscription, a
-    /// request or an approval for it. Called after [`Feature::account_removed`](crate::Feature::account_removed).
+    /// Called before a local `contact` is deleted, if the account's roster still has a subscription, request or
+    /// approval for it. Runs after [`Feature::account_removed`](crate::Feature::account_removed).
     async fn contact_removed(&self, cx: &Context, account: &Arc<Account>, contact: &Jid);
 }
 
-/// Stanzas to the server that name several recipients (XEP-0033).
+/// Expands stanzas that are sent to a host with a list of recipients (XEP-0033).
 pub trait Multicast: Send + Sync {
-    /// Makes a copy of a message or presence to the server for each recipient that it names. `None` if it names none.
+    /// Creates a copy of the message or presence for each listed recipient. Returns `None` if it lists no recipients.
     fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Expanded, StanzaError>>;
 }
 
-/// One stanza for each recipient.
+/// The per-recipient copies of a multicast stanza.
 pub type Expanded = Box<dyn Iterator<Item = Stanza> + Send>;
 
 /// Push notifications (XEP-0357).
 pub trait Push: Send + Sync {
-    /// These devices of an account have not got, or not acknowledged in time, what their user must see.
+    /// Wakes devices that did not receive, or did not acknowledge in time, a stanza that needs the user's attention.
     fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert);
 }
 
-/// A stanza that its user must see, as far as a push notification needs it.
+/// A summary of the stanzas that trigger a push notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alert {
-    /// Number of stanzas that it stands for. The other fields describe the last one.
+    /// Number of stanzas covered. The other fields describe the latest one.
     pub count: u32,
-    /// Address that the stanza has come from.
+    /// The stanza's `from` JID.
     pub from: Option<Jid>,
-    /// The party behind it: see [`TrustPolicy::sender_of`](crate::TrustPolicy::sender_of).
+    /// The actual author. See [`TrustPolicy::sender_of`](crate::TrustPolicy::sender_of).
     pub author: Jid,
-    /// How the author stands to the account.
+    /// The author's trust level for the account.
     pub trust: Trust,
-    /// Beginning of its body.
+    /// A prefix of the message body.
     pub text: Option<String>,
-    /// Handle for recording what becomes of the notification.
+    /// Handle for recording the notification's outcome in the delivery trace.
     pub trace: crate::Trace,
 }

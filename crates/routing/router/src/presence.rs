@@ -1,4 +1,4 @@
-//! Routing of presence for local accounts.
+//! Routes inbound presence to local accounts.
 
 use std::sync::Arc;
 
@@ -20,17 +20,18 @@ pub(crate) async fn received(router: &Arc<Router>, flow: &mut Flow<'_>) -> Resul
     }
 }
 
-/// Delivers available, unavailable or error presence to one session, or to all available ones (RFC 6121 §8.5.2.1.2,
-/// §8.5.3.1, §8.5.3.2.2). An account without a session is not even looked up.
+/// Delivers available, unavailable or error presence to one session, or to all available sessions (RFC 6121 §8.5.2.1.2,
+/// §8.5.3.1, §8.5.3.2.2). Offline accounts are never looked up.
 async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
     if !flow.local_only {
-        // The filters of the receiving side run on the nodes that have the sessions.
+        // Each node runs the receiving filters for its own sessions.
         for node in nodes_for(router, to) {
             router
                 .forwarder
                 .send_presence(node, std::slice::from_ref(to), &flow.stanza);
         }
     }
+
     let sessions = router.directory().sessions(to.bare_str());
     let Some(account) = sessions.first().map(|session| session.account.clone()) else {
         return Ok(());
@@ -41,6 +42,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     if !router.run_stages(Point::Presence, flow).await? {
         return Ok(());
     }
+
     if let Some(from) = &flow.stanza.from
         && !router.hosts().contains(from.domain())
         && !router.trust_policy.is_relay(from)
@@ -49,6 +51,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
         let features = router.features().iter();
         features.for_each(|feature| feature.remote_presence(&cx, &account, &flow.stanza));
     }
+
     for session in &sessions {
         let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
         let has_entered = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
@@ -63,7 +66,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     Ok(())
 }
 
-/// Nodes with sessions of this address. Each node decides itself which of them are available.
+/// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.
 fn nodes_for(router: &Router, to: &Jid) -> Vec<u64> {
     match to.is_bare() {
         true => router.cluster_state().nodes_of(to),

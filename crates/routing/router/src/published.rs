@@ -39,14 +39,14 @@ struct Queued {
 }
 
 impl Context {
-    /// Sends a PubSub notification that `publisher` caused, unless a rule or hook refuses it. Never waits for a hook.
+    /// Sends a PubSub notification caused by `publisher`, unless a rule or hook rejects it. Never waits for a hook.
     pub async fn send_published(&self, publisher: &Jid, message: Stanza) {
         if let Some(message) = self.screen_published(publisher, message) {
             self.route_published(publisher, message, self.initiator.clone()).await;
         }
     }
 
-    /// Returns the notification to send now; `None` if it was refused or queued.
+    /// Returns the notification to send now, or `None` if it was rejected or queued.
     fn screen_published(&self, publisher: &Jid, message: Stanza) -> Option<Stanza> {
         let router = &self.router;
         let is_administrator = router.hosts().contains(publisher.as_str());
@@ -57,7 +57,7 @@ impl Context {
         let view = StanzaView::new(&message).written_by(publisher);
         let rewritten = match policy.apply_rules(router, &view) {
             Ok(rewritten) => rewritten,
-            // A rule has one direction: the subscriber still needs the publisher's keys to write the other way.
+            // Rules are directional: the subscriber still needs the publisher's keys to write in the other direction.
             Err(_) if self.initiator.is_none() && view.content() <= Content::Metadata => None,
             Err(_) => return None,
         };

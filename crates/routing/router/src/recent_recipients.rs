@@ -1,25 +1,25 @@
-//! Recipients of a session's stanzas. They have learned its full JID from it.
+//! A bounded set of the JIDs that a session has recently written to, and that therefore know its full JID.
 
 use std::collections::HashSet;
 
 use protocol::Jid;
 
-/// Recipients in one of the two sets. So a session remembers at least this many, and at most twice as many.
+/// Capacity of each of the two sets. A session tracks at least this many recipients, and at most twice as many.
 const SET_MAX: usize = 500;
-/// Maximum size of their addresses in bytes. Only unusually long ones reach it.
+/// Maximum total size in bytes of the JIDs in one set. Only unusually long JIDs reach it.
 const SET_BYTES_MAX: usize = 64 * 1024;
 
-/// Bare JIDs that a client has written to. When `recent` is full, it becomes `older`.
+/// The bare JIDs that a client has written to. When `recent` fills up, it replaces `older`.
 #[derive(Debug, Default)]
 pub struct RecentRecipients {
     recent: HashSet<Jid>,
-    /// Size of the addresses in `recent`.
+    /// Total size of the JIDs in `recent`.
     recent_bytes: usize,
     older: HashSet<Jid>,
 }
 
 impl RecentRecipients {
-    /// Adds a recipient, and forgets the oldest ones if there are too many.
+    /// Adds a recipient, evicting the older set if the recent one is full.
     pub fn add(&mut self, to: &Jid) {
         if self.recent.contains(to.bare_str()) {
             return;
@@ -40,12 +40,12 @@ impl RecentRecipients {
         self.older.remove(to.bare_str());
     }
 
-    /// Whether the client has written to this address, with any resource.
+    /// Returns whether the client has written to this JID, ignoring its resource.
     pub fn contains(&self, other: &Jid) -> bool {
         self.recent.contains(other.bare_str()) || self.older.contains(other.bare_str())
     }
 
-    /// All recipients, those of `older` first.
+    /// Iterates over all recipients, starting with the older set.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Jid> {
         self.older.iter().chain(&self.recent)
     }

@@ -1,4 +1,5 @@
-//! The account for which a stanza is meant. A source of accounts may know a person who has no account here yet.
+//! Resolves a stanza's recipient to an account, creating the account on demand if an authentication backend knows the
+//! user.
 
 use std::sync::Arc;
 
@@ -6,20 +7,24 @@ use protocol::{Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceTyp
 
 use crate::{Account, Accounts, Flow, async_trait, unavailable};
 
-/// The sources of accounts, as routing needs them.
+/// Creates accounts on demand for recipients that exist only in an authentication backend.
 #[async_trait]
 pub trait NewRecipients: Send + Sync {
-    /// Creates the account with this bare JID if a source knows the person. Returns whether it exists now; `None` if
-    /// that is not known. `payer` is the bare JID of a local sender, or the domain of another one.
+    /// Creates the account for this bare JID if a backend knows the user. Returns whether the account now exists, or
+    /// `None` if that could not be determined.
+    ///
+    /// The lookup is charged to `payer`, which is a local sender's bare JID or any other sender's domain.
     async fn create(&self, recipient: &Jid, payer: &str) -> Option<bool>;
 }
 
 impl Accounts {
-    /// Asks these sources about recipients without an account. Only the first call counts.
+    /// Sets the authentication backends to consult for recipients that have no account. Only the first call has any
+    /// effect.
     pub fn use_sources(&self, sources: Arc<dyn NewRecipients>) {
         let _ = self.sources.set(sources);
     }
 
+    /// Looks up the recipient's account, falling back to the authentication backends for stanzas that initiate contact.
     pub(crate) async fn find_recipient(&self, flow: &Flow<'_>, to: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
         let failed = |error| unavailable("looking up an account", &error);
         let found = self.find(to).await.map_err(failed)?;
@@ -35,15 +40,16 @@ impl Accounts {
         if !is_request {
             return Ok(None);
         }
+
         let is_user = flow.sender.is_some_and(|sender| !sender.account.is_anonymous);
         let payer = if is_user { from.bare_str() } else { from.domain() };
         match sources.create(&to.to_bare(), payer).await {
             Some(true) => self.find(to).await.map_err(failed),
             None if is_user => {
-                let text = "the server cannot ask its source of accounts about this address now; try again later";
+                let text = "the server cannot look up this recipient right now; try again later";
                 Err(StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait))
             }
-            // Others would learn from the error which accounts exist.
+            // For other senders, an error would reveal which accounts exist.
             None | Some(false) => Ok(None),
         }
     }

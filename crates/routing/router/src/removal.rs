@@ -1,5 +1,5 @@
-//! Accounts and hosts that are about to be deleted. Their contacts are informed while the accounts still exist, so that
-//! a new account of the same name inherits no subscriptions.
+//! Cleanup before an account or host is deleted. Contacts are notified while the account still exists, so that a new
+//! account with the same name inherits no subscriptions.
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use storage::{AccountFilter, AccountId, Cursor, HostId, StorageError};
 
 use crate::{Account, Router};
 
-/// Accounts of a deleted host that are read at a time.
+/// Page size for listing the accounts of a host that is being deleted.
 const PAGE_ROWS: u32 = 500;
 
 impl Router {
-    /// Prepares the deletion of an account: features clean up, its contacts are informed, and its sessions are closed.
+    /// Prepares an account for deletion: lets features clean up, notifies its contacts and closes its sessions.
     pub async fn prepare_account_deletion(self: &Arc<Self>, account: &Arc<Account>) {
         let cx = self.context_for(Some(account.jid.clone()));
         for feature in self.features().iter() {
             feature.account_removed(&cx, account).await;
         }
         if let Err(error) = self.remove_contact(&account.jid, None).await {
-            tracing::warn!(target: "router", %error, "could not inform all contacts of a deleted account");
+            tracing::warn!(target: "router", %error, "failed to notify all contacts of deleted account");
         }
         let reason = StreamError::with_text(StreamCondition::NotAuthorized, "the account was removed");
         self.access.send_close(&account.jid, &reason, true);
@@ -27,11 +27,11 @@ impl Router {
         self.accounts().forget(&account.jid);
     }
 
-    /// Prepares the deletion of a host: informs the contacts that its accounts have at other hosts. The host is
-    /// disabled already, which closes its sessions.
+    /// Prepares a host for deletion by notifying its accounts' contacts on other hosts. The host must already be
+    /// disabled, which closes its sessions.
     ///
     /// # Errors
-    /// If the database does not answer. Then some contacts are not informed.
+    /// Fails if the database is unavailable, in which case some contacts are not notified.
     pub async fn prepare_host_deletion(self: &Arc<Self>, host: HostId, domain: &str) -> Result<(), StorageError> {
         let mut filter = AccountFilter::default();
         loop {
@@ -46,7 +46,7 @@ impl Router {
         }
     }
 
-    /// Removes an account from the rosters of all others, except those of the host `except`.
+    /// Removes `contact` from all local rosters, skipping the accounts on the host `except`.
     async fn remove_contact(self: &Arc<Self>, contact: &Jid, except: Option<HostId>) -> Result<(), StorageError> {
         let cx = self.context();
         let mut after = AccountId::new(0);

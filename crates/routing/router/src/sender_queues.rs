@@ -1,5 +1,7 @@
-//! Stanzas of a stream with many senders, such as that of another server. Those of one sender are handled in their
-//! order. A sender whose stanza waits for the database or for a hook delays no other one.
+//! Per-sender ordering for streams that multiplex many senders, such as s2s streams.
+//!
+//! Each sender's stanzas are handled in order, while different senders are handled concurrently. This limits
+//! head-of-line blocking when a stanza waits for the database or a hook.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,27 +23,27 @@ use tokio::{
 
 use crate::{BoxFuture, Router, catch_panic};
 
-/// Number of stanzas that are handled at the same time.
+/// Number of queues per stream, which are processed concurrently.
 const QUEUES: usize = 8;
-/// Maximum size of the waiting stanzas, in bytes. With more, the stream is not read.
+/// Maximum total size in bytes of the queued stanzas. At this limit, reading from the stream pauses.
 const BYTES_MAX: usize = 4 << 20;
-/// A stanza counts as this many bytes at least. That limits their number, too.
+/// Minimum size charged per stanza, which also bounds the number of queued stanzas.
 const STANZA_BYTES_MIN: usize = 1 << 10;
 
-/// Time from which a stanza counts as slow. No hook has a shorter timeout.
+/// Processing time after which a stanza counts as slow. No hook has a shorter timeout.
 const SLOW: Duration = Duration::from_millis(100);
-/// Stanzas behind a slow one that are never refused.
+/// Number of stanzas in a sender's backlog that are exempt from load shedding.
 const LINE_KEPT: usize = 1;
 
 pub(crate) const BEHIND_HOOKS: Limit = Limit {
     name: "hook_lines",
-    subject: "Stanzas of another server or a component behind slow hooks; each counts as 1 KiB at least",
+    subject: "Stanzas from a remote server or component that are delayed by slow hooks; each counts as at least 1 KiB",
     unit: Unit::Bytes,
     bounds: &[("stream", Bound::Fixed(BYTES_MAX / 2))],
-    excess: "The newest are refused.",
+    excess: "The newest stanzas are rejected.",
 };
 
-/// Queues for the stanzas of one stream. A sender always uses the same one.
+/// The stanza queues for one stream. A given sender always maps to the same queue.
 pub struct SenderQueues {
     router: Arc<Router>,
     queues: Vec<UnboundedSender<Waiting>>,
@@ -50,7 +52,7 @@ pub struct SenderQueues {
 }
 
 struct Waiting {
-    /// Hash of the bare JID.
+    /// Hash of the sender's bare JID.
     sender: u64,
     work: Work,
     _permit: OwnedSemaphorePermit,
@@ -61,17 +63,18 @@ enum Work {
     Other(BoxFuture<()>),
 }
 
-/// Stanzas of one sender behind one that has a task of its own.
+/// The work that one sender has queued while its current item runs in a separate task.
 struct Line {
     waiting: VecDeque<Waiting>,
-    /// Start of that one, unless it is other work. Such work may be slow without a hook.
+    /// When routing of the current stanza started. `None` for `Work::Other`, which can be slow even without a hook.
     routing_since: Option<Instant>,
-    /// Whether the stanza before it was slow.
+    /// Whether the previous stanza was slow.
     was_slow: bool,
 }
 
 impl SenderQueues {
-    /// Creates the queues. `spawn` starts a task for each; it ends when this is dropped and nothing waits.
+    /// Creates the queues, calling `spawn` to start a task for each. The tasks exit once this value is dropped and
+    /// their queues are drained.
     pub fn new(router: &Arc<Router>, mut spawn: impl FnMut(BoxFuture<()>)) -> Self {
         let free_bytes = Arc::new(Semaphore::new(BYTES_MAX));
         let start = |_| {
@@ -87,13 +90,13 @@ impl SenderQueues {
         }
     }
 
-    /// Routes a stanza after the earlier ones of its sender. Waits while too many stanzas do.
+    /// Queues a stanza to be routed after its sender's earlier ones. Waits while the queues are full.
     ///
     /// # Errors
-    /// If the task of the queue has failed.
+    /// Fails if the queue's task has died.
     pub async fn push(&self, stanza: Stanza) -> Result<(), StreamError> {
         if is_for_this_server(&stanza) {
-            // The queue of the sender may wait for this answer.
+            // Bypass the sender's queue, which may be blocked waiting for this very response.
             self.router.route(stanza).await;
             return Ok(());
         }
@@ -101,10 +104,10 @@ impl SenderQueues {
         self.add(sender, stanza.size(), Work::Route(Box::new(stanza))).await
     }
 
-    /// Like [`Self::push`], for a stanza of `bytes` that `work` handles instead of the router.
+    /// Like [`Self::push`], but for a stanza of size `bytes` that is handled by `work` instead of the router.
     ///
     /// # Errors
-    /// As [`Self::push`].
+    /// See [`Self::push`].
     pub async fn push_work(&self, sender: &Jid, bytes: usize, work: BoxFuture<()>) -> Result<(), StreamError> {
         self.add(self.hasher.hash_one(sender.bare_str()), bytes, Work::Other(work))
             .await
@@ -120,37 +123,37 @@ impl SenderQueues {
     }
 }
 
-/// Whether the stanza answers a request of this server itself, or of an account.
+/// Returns whether the stanza is a response to a request sent by the server itself or on behalf of an account.
 fn is_for_this_server(stanza: &Stanza) -> bool {
     let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error));
     is_answer && stanza.to.as_ref().is_some_and(Jid::is_bare)
 }
 
-/// Works through one queue. Whatever may wait for long gets a task of its own, and the later stanzas of its sender line up
-/// behind it.
+/// Processes one queue. Work that may block for long runs in a separate task, and its sender's later stanzas wait in a
+/// backlog until it finishes.
 async fn handle(router: Arc<Router>, mut waiting: UnboundedReceiver<Waiting>, free_bytes: Arc<Semaphore>) {
-    let (mut lines, mut tasks) = (HashMap::<u64, Line>::new(), JoinSet::new());
-    let mut looked_at = Instant::now();
+    let (mut backlogs, mut tasks) = (HashMap::<u64, Line>::new(), JoinSet::new());
+    let mut last_check = Instant::now();
     loop {
         tokio::select! {
-            Some(Ok(sender)) = tasks.join_next() => match lines.get_mut(&sender).and_then(Line::pop) {
+            Some(Ok(sender)) = tasks.join_next() => match backlogs.get_mut(&sender).and_then(Line::pop) {
                 Some(next) => _ = tasks.spawn(next.run(router.clone())),
-                None => _ = lines.remove(&sender),
+                None => _ = backlogs.remove(&sender),
             },
-            Some(next) = waiting.recv() => match lines.get_mut(&next.sender) {
-                Some(line) => line.waiting.push_back(next),
+            Some(next) = waiting.recv() => match backlogs.get_mut(&next.sender) {
+                Some(backlog) => backlog.waiting.push_back(next),
                 None if next.may_wait(&router) => {
-                    lines.insert(next.sender, Line::behind(&next));
+                    backlogs.insert(next.sender, Line::behind(&next));
                     tasks.spawn(next.run(router.clone()));
                 }
                 None => _ = next.run(router.clone()).await,
             },
-            // The timer is only made if there are lines.
-            () = async { sleep_until(looked_at + SLOW).await }, if !lines.is_empty() => {
-                for line in lines.values_mut().filter(|line| line.is_slow()) {
-                    Box::pin(line.shorten(&router, &free_bytes)).await;
+            // The async block avoids creating the timer unless there are backlogs.
+            () = async { sleep_until(last_check + SLOW).await }, if !backlogs.is_empty() => {
+                for backlog in backlogs.values_mut().filter(|backlog| backlog.is_slow()) {
+                    Box::pin(backlog.shorten(&router, &free_bytes)).await;
                 }
-                looked_at = Instant::now();
+                last_check = Instant::now();
             }
             else => return,
         }
@@ -165,9 +168,9 @@ impl Waiting {
         }
     }
 
-    /// Does the work, and returns its sender.
+    /// Runs the work and returns the sender's hash.
     async fn run(self, router: Arc<Router>) -> u64 {
-        // While this node is cut off from its cluster, others may act for its users.
+        // Pause while this node is cut off from its cluster, because peers may be acting for its users.
         if !router.is_active() {
             router.until_active().await;
         }
@@ -178,7 +181,7 @@ impl Waiting {
             }
             Ok(())
         };
-        // The line must go on.
+        // A panic must not stall the sender's backlog.
         let _ = catch_panic(work).await;
         self.sender
     }
@@ -204,10 +207,10 @@ impl Line {
         self.was_slow || self.routing_since.is_some_and(|since| since.elapsed() >= SLOW)
     }
 
-    /// Refuses the newest stanzas while the stream has little room. Otherwise one sender behind a hook that hangs would
-    /// stop the stream for all.
+    /// Bounces the newest stanzas while the stream's queues are over half full. Otherwise a single sender stuck on a
+    /// hung hook would stall the whole stream.
     async fn shorten(&mut self, router: &Arc<Router>, free_bytes: &Semaphore) {
-        let text = "too many stanzas of this sender wait for a decision; try again later";
+        let text = "too many stanzas from this sender are awaiting a policy decision; try again later";
         let error = StanzaError::with_text(Condition::ResourceConstraint, text);
         while self.waiting.len() > LINE_KEPT
             && free_bytes.available_permits() < BYTES_MAX / 2

@@ -1,4 +1,4 @@
-//! Services: receivers of the stanzas for a domain.
+//! Services, each of which handles all stanzas for a domain, and the registry that dispatches to them.
 
 use std::{
     collections::BTreeMap,
@@ -14,94 +14,94 @@ use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
 use crate::{Context, Flow, Hosts, Point, Router, expects_answer, iq, multicast::expand_multicast, presence};
 
-/// Permit to send a long answer. The next one waits until this is dropped.
+/// A permit to send one large response. The next response waits until it is dropped.
 pub type AnswerPermit = Box<dyn Send + Sync>;
 
-/// Receives the stanzas for one or more domains.
+/// Handles the stanzas addressed to one or more domains.
 ///
-/// A service that has passed [`Services::connect`] can also talk to the same service on the other nodes of a cluster.
-/// It declares what it sends with [`base::rpc::message!`] and [`base::rpc::requests!`].
+/// A service registered with [`Services::connect`] can also communicate with its counterparts on peers. It declares its
+/// message types with [`base::rpc::message!`] and [`base::rpc::requests!`].
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
-    /// Handles a stanza whose recipient has a domain of this service. An error is returned to the sender.
+    /// Handles a stanza addressed to one of this service's domains. Any error is returned to the sender.
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError>;
 
-    /// Entry of the service in the disco#items of a host; `None` if the service is not listed there.
+    /// Returns the service's entry in a host's disco#items, or `None` if it is not listed there.
     fn disco_item(&self, _domain: &str, _host: &str) -> Option<Item> {
         None
     }
 
-    /// Waits until most of what was sent from one domain to the other before has left this server, so that there is room
-    /// for a long answer. `None` if nothing waits.
+    /// Waits until the outgoing queue between the two domains has drained enough to fit a large response. Returns
+    /// `None` if nothing is queued.
     async fn reserve_answer(&self, _from: &Jid, _to: &Jid) -> Option<AnswerPermit> {
         None
     }
 
-    /// Waits until everything that was sent from one domain to the other before has left this server. Returns false if
-    /// it could not be sent. This may take as long as [`Router::retry_time`].
+    /// Waits until all stanzas already queued between the two domains have been sent, which can take up to
+    /// [`Router::retry_time`]. Returns `false` if sending failed.
     async fn wait_until_sent(&self, _from: &Jid, _to: &Jid) -> bool {
         true
     }
 
-    /// An occupant at a domain of this service enters a room again. The presence about an earlier removal may still wait
-    /// on this node because of an outage. It must not arrive any more: the client would take it for a new removal.
+    /// Called when an occupant at one of this service's domains rejoins a room. If an outage has left the presence for
+    /// an earlier removal queued on this node, it must be dropped, or the client would mistake it for a new removal.
     fn withdraw_removal(&self, _room: &Jid, _occupant: &Jid) {}
 
-    /// Whether the service sends accounts what others have written, as chat rooms do. Accounts then do not
-    /// [trust](crate::Trust) it.
+    /// Returns whether the service relays content written by others, as rooms do. Accounts do not implicitly
+    /// [trust](crate::Trust) relays.
     fn is_relay(&self) -> bool {
         false
     }
 
-    /// The users to whom a relay would pass this stanza individually, such as the holder of a nickname. Hooks decide on
-    /// these JIDs, which must not be revealed to the sender. An error is returned to the sender.
+    /// Returns the users to whom a relay would forward this stanza individually, such as the holder of a nickname.
+    /// These JIDs are passed to hooks, and must not be revealed to the sender. Any error is returned to the sender.
     async fn final_recipients(&self, _cx: &Context, _stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
         Ok(Vec::new())
     }
 
-    /// Whether the service has its domain only as long as no other one asks for it, such as a component.
+    /// Returns whether the service yields its domain when another service, such as a component, registers it.
     fn is_fallback(&self) -> bool {
         false
     }
 
-    /// Whether other servers connect to the service, so that certificates should have its domain.
+    /// Returns whether remote servers connect to the service, so that certificates should cover its domain.
     fn needs_certificate(&self) -> bool {
         true
     }
 
-    /// Whether the main service for the chat rooms of a host is at this domain.
+    /// Returns whether this domain is the host's main MUC service.
     fn has_rooms_of(&self, _domain: &str, _host: &str) -> bool {
         false
     }
 
-    /// Name of the service among all services that talk to other nodes.
+    /// Returns the unique name that identifies the service to its counterparts on peers.
     fn name(&self) -> &'static str {
         ""
     }
 
-    /// Handles a message of the same service on another node: [`Context::send_to_service`]. Messages of one node arrive
-    /// in order and at most once. The next one waits until this returns, so work that takes long needs a task.
+    /// Handles a message that the same service on a peer sent with [`Context::send_to_service`]. Messages from one peer
+    /// arrive in order and at most once. The next one waits until this returns, so slow work must be spawned.
     async fn node_message(&self, _cx: &Context, _node: u64, _message: Bytes) {}
 
-    /// Registers the handlers for requests of other nodes. Called by [`Services::connect`].
+    /// Registers the RPC handlers that peers call. Called by [`Services::connect`].
     fn register_rpc(&self, _handlers: &base::rpc::Handlers) {}
 
-    /// Handles messages of this service that a node did not get, in their order. If the node is gone, this comes
-    /// before [`Service::nodes_changed`].
+    /// Called with this service's messages that never reached a peer, in order. If the peer is gone, this precedes
+    /// [`Service::nodes_changed`].
     async fn messages_undelivered(&self, _cx: &Context, _node: u64, _messages: Vec<Bytes>) {}
 
-    /// Other nodes have died or left, or this node has joined or left a cluster. [`Context::node`] and
-    /// [`Context::nodes`] are up to date. The sessions of lost nodes are no longer known.
+    /// Called when peers die or leave, and when this node joins or leaves a cluster. [`Context::node`] and
+    /// [`Context::nodes`] already reflect the change, and the sessions on lost nodes have been removed.
     async fn nodes_changed(&self, _cx: &Context) {}
 }
 
-/// The accounts of this server: the service of every host.
+/// The built-in service for every host, which routes stanzas to local accounts.
 struct Accounts;
 
 #[async_trait]
 impl Service for Accounts {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        // Copies of a client's stanza were made before.
+        // A local client's multicast stanza was already expanded by an earlier stage.
         if flow.sender.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
             return Ok(());
         }
@@ -113,26 +113,26 @@ impl Service for Accounts {
     }
 }
 
-/// Services by domain.
+/// The registry of services, keyed by domain.
 pub struct Services {
     hosts: Arc<Hosts>,
     accounts: Arc<dyn Service>,
     others: Arc<Others>,
-    /// Receives the stanzas for domains of other servers.
+    /// The service that handles stanzas for remote domains.
     remote: OnceLock<Arc<dyn Service>>,
-    /// Services that talk to other nodes. There are few, and they stay.
+    /// The services that communicate with peers. The list is short and append-only.
     connected: RwLock<Vec<Arc<dyn Service>>>,
     rpc: base::rpc::Handlers,
 }
 
-/// Services that are not accounts. They come and go while the server runs.
+/// The services on non-host domains, which can be registered and unregistered at runtime.
 #[derive(Default)]
 struct Others {
     by_domain: ArcSwap<BTreeMap<String, Arc<dyn Service>>>,
     changing: Mutex<()>,
 }
 
-/// A domain that a service holds until this is dropped.
+/// A service's claim on a domain, released on drop.
 #[must_use = "the domain is released when this is dropped"]
 pub struct Registration {
     others: Weak<Others>,
@@ -140,9 +140,9 @@ pub struct Registration {
     service: Weak<dyn Service>,
 }
 
-/// The domain belongs to a host or to another service.
+/// The error returned when a domain already belongs to a host or another service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the domain {0} is in use")]
+#[error("domain {0} is already in use")]
 pub struct DomainTaken(pub String);
 
 impl Services {
@@ -157,10 +157,10 @@ impl Services {
         }
     }
 
-    /// Gives a domain to a service of this node.
+    /// Routes `domain` to a service on this node until the returned registration is dropped.
     ///
     /// # Errors
-    /// If the domain is a host, or another service has it that is no [fallback](Service::is_fallback).
+    /// Fails if the domain is a host, or is registered to a service that is not a [fallback](Service::is_fallback).
     pub fn register(&self, domain: &str, service: Arc<dyn Service>) -> Result<Registration, DomainTaken> {
         let taken = || DomainTaken(domain.to_owned());
         if self.hosts.contains(domain) {
@@ -181,36 +181,36 @@ impl Services {
         })
     }
 
-    /// Sets the service for domains of other servers. The first one stays.
+    /// Sets the service for remote domains. Only the first call has any effect.
     pub fn set_remote(&self, service: Arc<dyn Service>) {
         let _ = self.remote.set(service);
     }
 
-    /// Connects a service with the same service on other nodes, which has the same [`Service::name`]. It needs no
-    /// domain.
+    /// Connects a service to its counterparts on peers, which are matched by [`Service::name`]. The service does not
+    /// need a domain.
     ///
     /// # Panics
-    /// If another service has the name.
+    /// Panics if another connected service has the same name.
     pub fn connect(&self, service: Arc<dyn Service>) {
         let mut connected = self.connected.write();
         let is_taken = connected.iter().any(|other| other.name() == service.name());
-        assert!(!is_taken, "two services have the name {}", service.name());
+        assert!(!is_taken, "duplicate service name: {}", service.name());
         service.register_rpc(&self.rpc);
         connected.push(service);
     }
 
-    /// The handlers of the router and its services. The cluster dispatches to them.
+    /// Returns the RPC handlers of the router and its services, to which the cluster dispatches requests.
     #[must_use]
     pub fn rpc(&self) -> &base::rpc::Handlers {
         &self.rpc
     }
 
-    /// All services that talk to other nodes.
+    /// Returns the services that communicate with peers.
     pub(crate) fn connected(&self) -> Vec<Arc<dyn Service>> {
         self.connected.read().clone()
     }
 
-    /// Services that are not accounts, with their domains, sorted.
+    /// Returns the services on non-host domains, sorted by domain.
     #[must_use]
     pub fn list(&self) -> Vec<(String, Arc<dyn Service>)> {
         let services = self.others.by_domain.load();
@@ -220,19 +220,19 @@ impl Services {
             .collect()
     }
 
-    /// Whether the domain is served here, by accounts or by another service.
+    /// Returns whether `domain` is a host or belongs to a local service.
     #[must_use]
     pub fn is_local(&self, domain: &str) -> bool {
         self.hosts.contains(domain) || self.others.by_domain.load().contains_key(domain)
     }
 
-    /// Whether the domain belongs to a [relay](Service::is_relay).
+    /// Returns whether `domain` belongs to a [relay](Service::is_relay).
     pub(crate) fn is_relay(&self, domain: &str) -> bool {
         let others = self.others.by_domain.load();
         others.get(domain).is_some_and(|service| service.is_relay())
     }
 
-    /// The service of the domain.
+    /// Returns the service for `domain`, falling back to the one for remote domains.
     pub(crate) fn find(&self, domain: &str) -> Option<Arc<dyn Service>> {
         if self.hosts.contains(domain) {
             return Some(self.accounts.clone());
@@ -244,7 +244,7 @@ impl Services {
 
 impl Others {
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Arc<dyn Service>>) -> T) -> T {
-        let _one_at_a_time = self.changing.lock();
+        let _guard = self.changing.lock();
         let mut services = BTreeMap::clone(&self.by_domain.load());
         let result = change(&mut services);
         self.by_domain.store(Arc::new(services));
@@ -254,9 +254,9 @@ impl Others {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        if let Some(others) = self.others.upgrade() {
-            others.change(|services| {
-                // A fallback may have lost its domain.
+        if let Some(registry) = self.others.upgrade() {
+            registry.change(|services| {
+                // A fallback may have lost its domain to another service.
                 let is_ours = |service| Weak::ptr_eq(&Arc::downgrade(service), &self.service);
                 let has_domain = services.get(&self.domain).is_some_and(is_ours);
                 has_domain.then(|| services.remove(&self.domain))
@@ -272,8 +272,8 @@ impl fmt::Debug for Registration {
 }
 
 impl Router {
-    /// Hands a stanza to the service of its recipient's domain. Without a recipient it is for the sender's own account
-    /// (RFC 6120 §10.3).
+    /// Passes a stanza to the service for the recipient's domain. One without a `to` attribute is addressed to the
+    /// sender's own account (RFC 6120 §10.3).
     pub async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         if !self.run_stages(Point::Dispatch, flow).await? {
             return Ok(());
@@ -288,7 +288,7 @@ impl Router {
             None if !expects_answer(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::RemoteServerNotFound,
-                "this server does not talk to other servers",
+                "federation is disabled on this server",
             )),
         }
     }

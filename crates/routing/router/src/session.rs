@@ -1,5 +1,4 @@
-//! A client's session as the router and features see it. The state of its stream belongs to the session's task in
-//! `c2s`.
+//! A client session, as seen by the router and features. Stream state is owned by the session's task in `c2s`.
 
 mod presence;
 mod rooms;
@@ -36,42 +35,43 @@ pub use rooms::{EnteredRoom, Standing};
 /// A live session: a bound resource whose stream is open or can be resumed.
 #[derive(Debug)]
 pub struct Session {
-    /// Number of the session. It distinguishes sessions that had the same full JID.
+    /// Uniquely identifies the session on this node, distinguishing successive sessions with the same full JID.
     pub generation: u64,
     /// Full JID.
     pub jid: Jid,
-    /// Account of the session.
+    /// The account that the session belongs to.
     pub account: Arc<Account>,
-    /// Address, encryption and software of the client.
+    /// Connection and login details, captured at bind time.
     pub client: ClientInfo,
-    /// Address of the present connection. The client may resume its session from another network.
+    /// Socket address of the current connection, which changes if the client resumes from another network.
     address: Mutex<SocketAddr>,
-    /// Stanzas for the client.
+    /// Stanzas queued for the client.
     pub inbox: Inbox,
     pub(crate) backlog: Backlog,
-    /// Stanzas of the client that are not acknowledged yet, because their data is not in the database.
+    /// Stanzas from the client whose acks are withheld until their data is committed.
     pub pending_acks: PendingAcks,
-    /// Stanzas of the client that wait for the database.
+    /// Stanzas from the client that are being processed in the background.
     pub(crate) slow_stanzas: SlowStanzas,
-    /// Created on first use: see [`Session::device_state`].
+    /// Created on first use. See [`Session::device_state`].
     pub(crate) device: OnceLock<Box<dyn DeviceState>>,
-    /// Traffic and state of the stream.
+    /// Traffic counters and stream state.
     pub stats: SessionStats,
-    /// Recording of the session's stanzas, while an administrator inspects it.
+    /// Records the session's stanzas while an administrator is inspecting it.
     pub capture: StanzaCapture,
     start: Mutex<Option<start::Start>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
-    /// The login that has last resumed the stream on this node.
+    /// The login that last resumed the stream on this node.
     resumed_by: Mutex<Option<Box<ClientInfo>>>,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
-    /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
+    /// Recipients of directed presence, each with the number of bytes by which its presence exceeds the typical size.
     directed: Mutex<HashMap<Jid, usize>>,
+    /// Entities to which the client has revealed its full JID.
     recipients: Mutex<RecentRecipients>,
     /// Recipients of the client's IQ requests.
     asked: Mutex<RecentRecipients>,
-    /// Messages from the client of which the account's other clients have copies.
+    /// Messages from the client that were carbon-copied to the account's other clients.
     pub(crate) copied: Mutex<CopiedMessages>,
     /// Stored messages that the client reads from the archive.
     pub(crate) archive_reads: Mutex<ArchiveReads>,
@@ -80,51 +80,53 @@ pub struct Session {
     has_been_available: AtomicBool,
     is_interested: AtomicBool,
     has_carbons: AtomicBool,
+    /// Number of attempts by other clients to bind this resource.
     conflicts: AtomicU32,
+    /// Extra bytes to charge against the client's rate limit.
     cost: AtomicUsize,
-    /// Time for which the stream must not be read, in microseconds.
+    /// Pending read pause for the stream, in microseconds.
     pause: AtomicU32,
-    /// Informs other nodes of the session's priority and state.
+    /// Used to publish the session's priority and state to peers.
     cluster_state: Arc<ClusterState>,
     end: End,
 }
 
-/// Connection of a client, as shown to administrators.
+/// Details of a client's connection and login, as shown to administrators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientInfo {
-    /// Address of the client at the resource binding: from a trusted proxy, or else from the socket. See
-    /// [`Session::address`].
+    /// The client's socket address at bind time, as reported by a trusted proxy or the socket itself. See
+    /// [`Session::address`] for the current one.
     pub address: SocketAddr,
     /// Whether the stream is encrypted.
     pub is_encrypted: bool,
     /// TLS version and cipher, if known.
     pub tls: Option<ClientTls>,
-    /// Origin at which the client's web page and this server both are, such as `http://localhost:7070`. `None` for other
-    /// clients. The client can claim any origin, so it is only for answers to this client.
+    /// For a web client served from the same origin as this server, that origin, such as `http://localhost:7070`. The
+    /// client can claim any origin, so use this only in responses to the same client.
     pub page_origin: Option<Box<str>>,
-    /// SASL mechanism of the login.
+    /// The SASL mechanism used to log in.
     pub mechanism: &'static str,
-    /// Id that the client keeps: from its user agent (XEP-0388), or else the resource that it has asked for. Empty if it
-    /// has neither.
+    /// A stable client ID, taken from the user agent (XEP-0388) or else the requested resource. Empty if the client
+    /// provided neither.
     pub id: Box<str>,
     /// Name of the client's software (XEP-0388 `<software/>`).
     pub software: Option<Box<str>>,
     /// Name of the device (XEP-0388 `<device/>`).
     pub device: Option<Box<str>>,
-    /// Time of the resource binding.
+    /// When the resource was bound.
     pub bound_at: Timestamp,
-    /// Version of the account's credentials at the login; 0 for guests.
+    /// The account's credentials version at login, or 0 for guests.
     pub credentials_version: i64,
-    /// [`storage::Login::revocations_version`] at the login; 0 for guests.
+    /// The value of [`storage::Login::revocations_version`] at login, or 0 for guests.
     pub revocations_version: i64,
-    /// Whether it binds by XEP-0386, whose answer has the state of the archive. Only the binding uses this.
+    /// Whether the client uses Bind 2 (XEP-0386), whose response includes the archive state. Only used during binding.
     pub is_bind2: bool,
 }
 
-/// Encryption of a stream.
+/// A stream's negotiated TLS parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientTls {
-    /// Version, as in `TLSv1.3`.
+    /// Protocol version, such as `TLSv1.3`.
     pub version: &'static str,
     /// IANA name of the cipher suite.
     pub cipher: &'static str,
@@ -137,8 +139,9 @@ struct End {
 }
 
 impl ClientInfo {
-    /// Whether the client has logged in with a device password or with the token of an issuer, or is a program that acts
-    /// for the account. It may chat, but not take the account over (XEP-0493 §3).
+    /// Returns whether the client has delegated access: it logged in with a device password or an OAuth token, or is an
+    /// API client or component acting for the account. Such a client may chat, but must not gain control of the account
+    /// (XEP-0493 §3).
     #[must_use]
     pub fn is_delegated(&self) -> bool {
         matches!(self.mechanism, "OAUTHBEARER" | crate::on_behalf::NO_LOGIN)
@@ -193,14 +196,14 @@ impl Session {
         })
     }
 
-    /// Resourcepart.
+    /// Returns the resourcepart, which is empty for a session that sends on behalf of an account.
     #[must_use]
     pub fn resource(&self) -> &str {
         self.jid.resource().unwrap_or_default()
     }
 
-    /// Version of the account's credentials that the client knows. After a change by somebody else, it may not change
-    /// the password.
+    /// Returns the credentials version known to this client. If the credentials have since been changed elsewhere, the
+    /// client may not change the password.
     #[must_use]
     pub fn credentials_version(&self) -> i64 {
         self.credentials_version.load(Ordering::Acquire)
@@ -211,36 +214,36 @@ impl Session {
         self.credentials_version.store(version, Ordering::Release);
     }
 
-    /// Records the login that resumes the stream (XEP-0198 §5), so that the session also ends with that device.
+    /// Records the login that resumes the stream (XEP-0198 §5), so that logging out that device also ends the session.
     pub fn set_resumed_by(&self, client: &ClientInfo) {
         *self.resumed_by.lock() = Some(Box::new(client.clone()));
     }
 
-    /// Whether the device that opened or resumed the session has been logged out since.
+    /// Returns whether the device that opened or resumed the session has since been logged out.
     pub(crate) fn is_device_revoked(&self, access: &AccountAccess) -> bool {
         let is_revoked =
             |client: &ClientInfo| access.is_device_revoked(&client.id, self.resource(), client.revocations_version);
         is_revoked(&self.client) || self.resumed_by.lock().as_deref().is_some_and(is_revoked)
     }
 
-    /// Held from before a client changes its password until [`Self::set_credentials_version`], so that a resync does not
-    /// mistake the change for somebody else's.
+    /// Acquires the lock to hold from before a password change until [`Self::set_credentials_version`], so that a
+    /// resync does not mistake the client's own change for an external one.
     pub async fn credentials_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.credentials_lock.lock().await
     }
 
-    /// Address of the client's present connection, or of the last one.
+    /// Returns the socket address of the client's current or most recent connection.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         *self.address.lock()
     }
 
-    /// Records the address from which the client has resumed the session.
+    /// Records the socket address from which the client resumed the session.
     pub fn set_address(&self, address: SocketAddr) {
         *self.address.lock() = address;
     }
 
-    /// The session's entry in the tables of other nodes.
+    /// Builds the session's entry for the cluster-wide session table.
     pub fn entry(&self) -> SessionEntry {
         SessionEntry {
             jid: self.jid.clone(),
@@ -256,15 +259,15 @@ impl Session {
         }
     }
 
-    /// Sends the session's priority and state to other nodes.
+    /// Publishes the session's priority and state to peers.
     fn publish_change(&self) {
-        // A program that acts for an account has no resource, and is in no table.
+        // A session that sends on behalf of an account has no resource and is never published.
         if !self.cluster_state.is_standalone() && !self.jid.is_bare() {
             self.cluster_state.peers().update(self.entry());
         }
     }
 
-    /// Whether the client requested its roster and so gets roster pushes (RFC 6121 §2.2).
+    /// Returns whether the client has requested its roster, and so receives roster pushes (RFC 6121 §2.2).
     #[must_use]
     pub fn is_interested(&self) -> bool {
         self.is_interested.load(Ordering::Acquire)
@@ -277,31 +280,31 @@ impl Session {
         }
     }
 
-    /// Whether the client gets copies of messages that others of the account send and receive (XEP-0280).
+    /// Returns whether the client has enabled carbons (XEP-0280).
     #[must_use]
     pub fn has_carbons(&self) -> bool {
         self.has_carbons.load(Ordering::Acquire)
     }
 
-    /// Sets whether the client gets copies of messages.
+    /// Enables or disables carbons, and publishes the change to peers.
     pub fn set_carbons(&self, has_carbons: bool) {
         if self.has_carbons.swap(has_carbons, Ordering::AcqRel) != has_carbons {
             self.publish_change();
         }
     }
 
-    /// Sets a flag. It is kept when the session is resumed, on any node.
+    /// Sets a flag. Flags survive resumption, even on another node.
     pub fn set_flag(&self, flag: &'static str) {
         self.flags.lock().insert(Cow::Borrowed(flag));
     }
 
-    /// Whether the flag is set.
+    /// Returns whether a flag is set.
     #[must_use]
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.lock().contains(flag)
     }
 
-    /// Presence and flags of the session, for the node that takes it over.
+    /// Captures the session's presence and flags for handover to another node.
     pub fn snapshot(&self) -> SessionSnapshot {
         SessionSnapshot {
             presence: self.presence().map(|presence| frame::bytes(&presence)),
@@ -316,12 +319,13 @@ impl Session {
         }
     }
 
-    /// Restores a session from another node, before it is published. `entry` is its entry on that node.
+    /// Restores state from another node before the session is published. `entry` is the session's entry on that node.
     pub fn restore(&self, entry: &SessionEntry, snapshot: SessionSnapshot) {
         self.has_been_available
             .store(entry.has_been_available, Ordering::Release);
         self.is_interested.store(entry.is_interested, Ordering::Release);
         self.has_carbons.store(entry.has_carbons, Ordering::Release);
+
         let presence = snapshot.presence.and_then(|bytes| frame::stanza(entry.node, &bytes));
         if let (Some(presence), Some(priority)) = (presence, entry.priority) {
             *self.presence.lock() = Some(Arc::new(presence));
@@ -330,6 +334,7 @@ impl Session {
         let directed = snapshot.directed.iter();
         let directed = directed.filter_map(|(to, excess)| Some((to.parse().ok()?, *excess)));
         self.directed.lock().extend(directed);
+
         let recipients: Vec<Jid> = snapshot.recipients.iter().filter_map(|to| to.parse().ok()).collect();
         let mut known = self.recipients.lock();
         recipients.iter().for_each(|to| known.add(to));
@@ -337,7 +342,7 @@ impl Session {
         self.flags.lock().extend(snapshot.flags.into_iter().map(Cow::Owned));
     }
 
-    /// Counts a client that wanted this session's resource. Returns the number so far.
+    /// Counts another client's attempt to bind this resource, and returns the total so far.
     pub(crate) fn count_conflict(&self) -> u32 {
         self.conflicts.fetch_add(1, Ordering::AcqRel) + 1
     }
@@ -354,14 +359,14 @@ impl Session {
         self.cost.swap(0, Ordering::Relaxed)
     }
 
-    /// Records that the client has acknowledged the message of this row. If the message came from another node, that
-    /// node gets a notice once the acknowledgement is in the database.
+    /// Releases a row that the client has acknowledged. If it came from a peer, that peer is notified once the ack is
+    /// committed.
     pub fn release_message(&self, id: LogId) {
         self.cluster_state
             .release_acknowledged(&self.account, self.generation, id);
     }
 
-    /// Records that the client has a connection: a new one, or one that continues its stream.
+    /// Marks the client as connected, on either a new or a resumed stream.
     pub fn set_connected(&self) {
         self.stats.set_connected(true);
         if let Some(device) = self.device.get() {
@@ -371,20 +376,21 @@ impl Session {
         self.inbox.set_away(false);
     }
 
-    /// Whether so many stanzas of the client wait for the database that its next ones must wait, too. The session is
-    /// notified when that ends. Meanwhile it must go on to take stanzas from its inbox: some of the others may wait for
-    /// room there.
+    /// Returns whether so many of the client's stanzas are still being processed that no more may be accepted.
+    ///
+    /// The session is notified when this clears. It must keep draining its inbox in the meantime, because the pending
+    /// stanzas may be waiting for space there.
     #[must_use]
     pub fn has_too_many_stanzas(&self) -> bool {
         self.slow_stanzas.is_full()
     }
 
-    /// Waits until all stanzas of the client are handled, also those that wait for the database.
+    /// Waits until all of the client's stanzas have been handled, including those running in the background.
     pub async fn stanzas_handled(&self) {
         self.slow_stanzas.all_finished().await;
     }
 
-    /// Pauses reading of the client's stream, because it sends faster than a recipient can read.
+    /// Applies backpressure by pausing reads from a client that sends faster than a recipient can keep up with.
     pub fn throttle(&self, pause: Duration) {
         let micros = u32::try_from(pause.as_micros()).unwrap_or(u32::MAX);
         if micros > 0 {
@@ -392,7 +398,7 @@ impl Session {
         }
     }
 
-    /// Returns and resets the time for which the stream must not be read. Called for each stanza.
+    /// Returns and resets the pending read pause. Called for every stanza.
     #[must_use]
     pub fn take_throttle(&self) -> Duration {
         match self.pause.load(Ordering::Relaxed) {
@@ -406,19 +412,19 @@ impl Session {
         self.inbox.close(reason);
     }
 
-    /// Marks the session as ended. Called once everybody is informed.
+    /// Marks the session as ended. Called once its end has been announced.
     pub(crate) fn set_ended(&self) {
         self.end.has_ended.store(true, Ordering::Release);
         self.end.ended.notify_waiters();
     }
 
-    /// Whether the session has ended and everybody is informed.
+    /// Returns whether the session has ended and its end has been announced.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.end.has_ended.load(Ordering::Acquire)
     }
 
-    /// Waits until the session has ended and everybody is informed.
+    /// Waits until the session has ended and its end has been announced.
     pub async fn ended(&self) {
         let notified = self.end.ended.notified();
         tokio::pin!(notified);

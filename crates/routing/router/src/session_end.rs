@@ -1,4 +1,4 @@
-//! End of a session: lost connections, and stanzas that the client did not get.
+//! Handles disconnects and session teardown, including the stanzas that the client never received.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -12,14 +12,14 @@ use crate::{
     resync::REVOKED,
 };
 
-/// Undelivered stanzas that are routed again before other tasks get a turn.
+/// Number of undelivered stanzas to reroute before yielding to other tasks.
 const REDIRECT_BATCH: usize = 32;
-/// Time for which the end of a session waits for a node that is rejoining its cluster.
+/// Maximum time that session teardown waits for this node to rejoin its cluster.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Router {
-    /// Handles that the client of a session has lost its connection, and may resume its stream later. Until then other
-    /// clients may get its messages, too (`in_flight`).
+    /// Handles a lost connection for a session that may still be resumed. Until then, other clients may also receive
+    /// its messages (see `in_flight`).
     pub fn on_disconnected(self: &Arc<Self>, session: &Session) {
         session.stats.set_connected(false);
         session.inbox.set_away(true);
@@ -34,30 +34,32 @@ impl Router {
         }
     }
 
-    /// Ends a session: informs features and other nodes, releases the resource, and gives undelivered messages back to
-    /// the log. Called once, by the session's own task.
+    /// Ends a session: notifies features and peers, releases the resource, and gives undelivered messages back to the
+    /// log. Called once, by the session's own task.
     pub async fn end(self: &Arc<Self>, session: &Arc<Session>, undelivered: VecDeque<Delivery>) {
         if !self.is_active() && (session.has_flag(REVOKED) || self.cluster_state().is_resyncing()) {
-            // The other sessions of this node survive the rejoin, and only an active node can tell them of this end.
+            // Other local sessions survive the rejoin, and can only be notified of this one's end by an active node.
             let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.until_active())).await;
         }
         if self.is_active() {
             session.inbox.set_ending();
-            // The end must not overtake the client's last stanzas.
+            // Teardown must not overtake the client's last stanzas.
             session.stanzas_handled().await;
         }
+
         let account = &session.account;
         let undelivered = undelivered.into_iter().map(Waiting::Whole);
         let mut waiting: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
         if !self.is_active() {
-            // A fenced node changes nothing: the other nodes have announced the session's end and have its undelivered
-            // messages.
+            // A fenced node only cleans up locally. Its peers have already announced the session's end and are
+            // responsible for its undelivered messages.
             account.in_flight().end(session.generation);
             self.directory().remove(session);
             session.set_ended();
             return;
         }
-        // Other sessions get these messages before newer ones.
+
+        // Make sure that other sessions receive the undelivered messages before newer ones.
         let is_replay_due = session.inbox.remaining() != Remaining::Nothing;
         let held = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_messages_of_others(session));
         for one in &mut waiting {
@@ -67,15 +69,18 @@ impl Router {
                 self.message_log.store_delivery(self, session, delivery).await;
             }
         }
-        // A client that logs in now gets them in order, too.
+        // Release the rows now, so that a client logging in at this point also receives them in order.
         self.on_disconnected(session);
+
         let cx = self.context_for(Some(session.account.jid.clone()));
-        let goes_on = self.device_hooks.session_ending(self, session);
-        self.message_events
-            .publish_left_behind(session, waiting.iter().filter(|_| !goes_on));
-        for feature in self.features().iter().filter(|_| !goes_on) {
-            feature.session_ended(&cx, session).await;
+        let continues_elsewhere = self.device_hooks.session_ending(self, session);
+        if !continues_elsewhere {
+        self.message_events.publish_left_behind(session, &waiting);
+        for feature in self.features().iter() {
+        feature.session_ended(&cx, session).await;
         }
+        }
+
         let (rows, others) = inbox::split_rows(waiting);
         self.directory().remove(session);
         if !self.cluster_state().is_standalone() {
@@ -87,7 +92,8 @@ impl Router {
             self.forwarder
                 .notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }
-        // From now on the client can bind the resource again, and gets the messages from the log.
+
+        // From here on, the client can bind the resource again and receive its messages from the log.
         session.set_ended();
         if is_replay_due || !rows.is_empty() {
             self.replayer.replay_again(self, account).await;
@@ -101,14 +107,14 @@ impl Router {
         for (count, stanza) in stanzas.into_iter().enumerate() {
             self.redirect(ended, stanza).await;
             if count % REDIRECT_BATCH == REDIRECT_BATCH - 1 {
-                // The tasks of the new recipients can handle some before more arrive.
+                // Give the new recipients' tasks a chance to drain their inboxes.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Routes a stanza again that the ended session's client did not get and that is not in the log, as if the resource
-    /// did not exist (XEP-0198 §4). A message comes here if the account's quota is full.
+    /// Handles an undelivered, unstored stanza as if its resource did not exist (XEP-0198 §4). A storable message only
+    /// gets here if the account is over quota.
     async fn redirect(self: &Arc<Self>, ended: &Session, mut stanza: Stanza) {
         match stanza.kind {
             Kind::Message(_) if should_store(&stanza) => {

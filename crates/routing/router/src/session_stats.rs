@@ -1,5 +1,5 @@
-//! Counters and state of a session's stream, shown to administrators. Only the session's task writes them, so an update
-//! costs one store.
+//! Per-session traffic counters and stream state, shown to administrators. The session's task is the only writer, so an
+//! update costs a single store.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// Counters of one session on this server, since it was bound or moved here.
+/// A session's counters since it was bound on, or moved to, this node.
 #[derive(Debug)]
 pub struct SessionStats {
     started_at: Instant,
@@ -17,19 +17,18 @@ pub struct SessionStats {
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     unacked: AtomicU32,
-    /// Time of the client's last data, in milliseconds since `started_at`.
+    /// When data was last received from the client, in milliseconds since `started_at`.
     last_read_millis: AtomicU64,
     acks: AtomicU8,
     is_inactive: AtomicBool,
-    /// Time at which the session lost its connection, in microseconds since `started_at`; [`CONNECTED`] while it has
-    /// one.
+    /// When the connection was lost, in microseconds since `started_at`, or [`CONNECTED`].
     disconnected_micros: AtomicU64,
 }
 
-/// Value of `disconnected_micros` while the session has a connection.
+/// Sentinel for `disconnected_micros` while the session is connected.
 const CONNECTED: u64 = u64::MAX;
 
-/// Stream management of a stream (XEP-0198).
+/// A stream's stream management mode (XEP-0198).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acks {
     /// Not enabled.
@@ -41,16 +40,16 @@ pub enum Acks {
     Resumable,
 }
 
-/// Stanzas and bytes of one or more sessions, in both directions.
+/// Stanza and byte counts for one or more sessions, in both directions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Stanzas from clients.
     pub stanzas_in: u64,
     /// Stanzas to clients.
     pub stanzas_out: u64,
-    /// Bytes from clients, inside TLS.
+    /// Bytes from clients, after TLS decryption.
     pub bytes_in: u64,
-    /// Bytes to clients, inside TLS.
+    /// Bytes to clients, before TLS encryption.
     pub bytes_out: u64,
 }
 
@@ -71,7 +70,7 @@ impl Default for SessionStats {
     }
 }
 
-/// Adds to a counter that has one writer. A load and a store cost less than an atomic addition.
+/// Adds to a single-writer counter. A load and a store are cheaper than an atomic read-modify-write.
 fn add(count: &AtomicU64, more: u64) {
     count.store(count.load(Relaxed).wrapping_add(more), Relaxed);
 }
@@ -87,7 +86,7 @@ impl SessionStats {
         add(&self.stanzas_out, 1);
     }
 
-    /// Counts bytes from the client, received at this moment.
+    /// Counts bytes received from the client at time `at`.
     pub fn read(&self, bytes: usize, at: Instant) {
         add(&self.bytes_in, bytes as u64);
         let millis = at.saturating_duration_since(self.started_at).as_millis();
@@ -105,7 +104,7 @@ impl SessionStats {
         self.unacked.store(u32::try_from(count).unwrap_or(u32::MAX), Relaxed);
     }
 
-    /// Mode of stream management.
+    /// Sets the stream management mode.
     pub fn set_acks(&self, acks: Acks) {
         self.acks.store(acks as u8, Relaxed);
     }
@@ -125,7 +124,7 @@ impl SessionStats {
         self.disconnected_micros.store(micros, Relaxed);
     }
 
-    /// Stanzas and bytes so far.
+    /// Returns the session's traffic so far.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         Traffic {
@@ -136,13 +135,13 @@ impl SessionStats {
         }
     }
 
-    /// Number of stanzas that the client has not acknowledged.
+    /// Returns the number of stanzas that the client has not acknowledged.
     #[must_use]
     pub fn unacked(&self) -> u32 {
         self.unacked.load(Relaxed)
     }
 
-    /// Mode of stream management.
+    /// Returns the stream management mode.
     #[must_use]
     pub fn acks(&self) -> Acks {
         match self.acks.load(Relaxed) {
@@ -152,26 +151,26 @@ impl SessionStats {
         }
     }
 
-    /// Whether the client is inactive (XEP-0352).
+    /// Returns whether the client has declared itself inactive (XEP-0352).
     #[must_use]
     pub fn is_inactive(&self) -> bool {
         self.is_inactive.load(Relaxed)
     }
 
-    /// Whether the session has a connection. Without one, its client can still resume it.
+    /// Returns whether the session has a connection. A disconnected session can still be resumed.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.disconnected_micros.load(Relaxed) == CONNECTED
     }
 
-    /// Time at which the session lost its connection; `None` while it has one.
+    /// Returns when the connection was lost, or `None` while the session is connected.
     #[must_use]
     pub fn disconnected_at(&self) -> Option<Instant> {
         let micros = self.disconnected_micros.load(Relaxed);
         (micros != CONNECTED).then(|| self.started_at + Duration::from_micros(micros))
     }
 
-    /// Time since the client's last data.
+    /// Returns the time since data was last received from the client.
     #[must_use]
     pub fn silent(&self) -> Duration {
         let last_read = Duration::from_millis(self.last_read_millis.load(Relaxed));

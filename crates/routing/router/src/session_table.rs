@@ -1,4 +1,4 @@
-//! The session table: which sessions exist, on this node and on the others.
+//! A combined view of the sessions on this node and on its peers.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use crate::{
     peers::{ClusterState, Entries, SessionEntry, frame::HOPS_MAX},
 };
 
-/// The sessions of all nodes. It publishes local sessions to the cluster and resolves resource conflicts.
+/// The cluster-wide session table. Publishes local sessions to peers and resolves resource conflicts.
 #[derive(Debug)]
 pub struct SessionTable {
     pub(crate) directory: Arc<Directory>,
@@ -35,13 +35,13 @@ impl SessionTable {
         }
     }
 
-    /// Lookups of sessions on other nodes since the start: how many found one, and how many did not.
+    /// Returns the number of remote session lookups since startup, as `(hits, misses)`.
     #[must_use]
     pub fn remote_lookups(&self) -> (u64, u64) {
         self.cluster_state.remote_sessions.lookups()
     }
 
-    /// Whether a session has this full JID, on any node.
+    /// Returns whether this full JID is bound on any node.
     #[must_use]
     pub fn is_bound(&self, full: &Jid) -> bool {
         self.directory.find(full).is_some() || self.cluster_state.remote_sessions.find(full).is_some()
@@ -64,7 +64,7 @@ impl SessionTable {
         )
     }
 
-    /// Whether a guest on any node has this bare JID.
+    /// Returns whether this bare JID belongs to a guest on any node.
     pub(crate) fn is_guest(&self, bare: &str) -> bool {
         let local = self.directory.sessions(bare);
         let is_remote_guest = || {
@@ -79,19 +79,19 @@ impl SessionTable {
             .map_or_else(is_remote_guest, |session| session.account.is_anonymous)
     }
 
-    /// Whether its account has no other session on any node.
+    /// Returns whether `session` is its account's only session on any node.
     pub(crate) fn is_only_session(&self, session: &Session) -> bool {
         self.directory.sessions(session.account.jid.bare_str()).len() == 1
             && self.cluster_state.remote_sessions.of(session.jid.bare_str()).is_empty()
     }
 
-    /// Whether an account has a session, on any node.
+    /// Returns whether an account has a session on any node.
     #[must_use]
     pub fn has_sessions(&self, account: &Jid) -> bool {
         self.directory.has(account.bare_str()) || !self.cluster_state.remote_sessions.of(account.bare_str()).is_empty()
     }
 
-    /// Accounts of a host that have sessions, without duplicates and guests.
+    /// Returns a host's distinct online accounts, excluding guests.
     pub(crate) fn accounts_at(&self, domain: &str) -> Vec<Jid> {
         let local = self.directory.all().into_iter();
         let mut accounts: Vec<Jid> = local
@@ -104,7 +104,7 @@ impl SessionTable {
         accounts
     }
 
-    /// All bound resources of the account, on any node. Entries of other nodes may lag behind their sessions.
+    /// Returns the account's bound resources across all nodes. Remote entries may be slightly stale.
     #[must_use]
     pub fn resources(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
         let local = self.directory.sessions(account.bare_str());
@@ -116,13 +116,13 @@ impl SessionTable {
         resources
     }
 
-    /// Sessions of the account on other nodes.
+    /// Returns the account's sessions on peers.
     #[must_use]
     pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
         self.cluster_state.remote_sessions.of(account.bare_str()).into_vec()
     }
 
-    /// Sessions of all accounts of a host on other nodes.
+    /// Returns all of a host's sessions on peers, excluding guests.
     #[must_use]
     pub fn remote_sessions_at(&self, host: &str) -> Vec<Arc<SessionEntry>> {
         let accounts = self.cluster_state.remote_sessions.accounts_at(host);
@@ -132,7 +132,7 @@ impl SessionTable {
             .collect()
     }
 
-    /// Number of client sessions at each host that has any, on all nodes.
+    /// Returns the cluster-wide session count for each host that has sessions.
     #[must_use]
     pub fn sessions_by_host(&self) -> BTreeMap<String, u64> {
         let mut counts: BTreeMap<String, u64> = BTreeMap::new();
@@ -145,22 +145,21 @@ impl SessionTable {
         counts
     }
 
-    /// Closes every session, because the server stops.
+    /// Closes every local session, for example at shutdown.
     pub fn close_all(&self, reason: &StreamError) {
         for session in self.directory.all() {
             session.close(reason.clone());
         }
     }
 
-    /// Removes and returns sessions of other nodes that ended without notice to this node. Used after this node has
-    /// joined another group of the cluster. Pass the result to
-    /// [`Router::on_sessions_lost`](crate::Router::on_sessions_lost).
+    /// Removes and returns the remote sessions that ended without this node being notified. Call this after rejoining
+    /// the cluster, and pass the result to [`Router::on_sessions_lost`](crate::Router::on_sessions_lost).
     #[must_use]
     pub fn take_sessions(&self, has_ended: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
         self.cluster_state.remote_sessions.take(has_ended)
     }
 
-    /// Publishes changes that the session has had since `entry` was created, its end included.
+    /// Publishes any change to the session since `entry` was created, including its end.
     pub(crate) async fn sync_published(&self, session: &Arc<Session>, entry: &SessionEntry) {
         let there = self.directory.find(&session.jid);
         if there.is_none_or(|found| found.generation != session.generation) {
@@ -178,13 +177,13 @@ impl SessionTable {
         self.cluster_state.remote_sessions.of(account.bare_str())
     }
 
-    /// The session with this full JID on another node.
+    /// Returns the remote session bound to a full JID.
     #[must_use]
     pub fn find_remote(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
         self.cluster_state.remote_sessions.find(full)
     }
 
-    /// The account's sessions on other nodes. Empty if the stanza was sent to too many nodes without success.
+    /// Returns the account's sessions on peers, or nothing if the stanza has reached its hop limit.
     pub(crate) fn reachable_sessions(&self, flow: &Flow<'_>, bare: &str) -> Entries {
         if flow.hops < HOPS_MAX {
             self.cluster_state.remote_sessions.of(bare)

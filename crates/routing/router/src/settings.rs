@@ -1,19 +1,19 @@
-//! Settings of the router.
+//! The router's properties.
 
 use base::settings::{Check, Choice, Properties, StaticText};
 use protocol::Jid;
 
 use crate::{Router, TraceSettings};
 
-/// Limits of sessions and accounts.
+/// Session and account limits, along with the trust and tracing settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// Trust.
+    /// Sender trust settings.
     #[properties]
     pub trust: TrustSettings,
-    /// These domains and their subdomains are blocked in addition to the entries on the block list. Intended for
-    /// configuration files. Otherwise, use the Block list page or hearth blocklist.
+    /// These domains and their subdomains are blocked in addition to the blocklist entries. Intended for configuration
+    /// files. Otherwise, use the Blocklist page or hearth blocklist.
     #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
     #[effects(none)]
     pub blocked_domains: Vec<Jid>,
@@ -21,22 +21,22 @@ pub struct Settings {
     #[property("sessions.max_per_account", "Maximum sessions per account", range = 1..=100, restart)]
     #[default(10)]
     pub sessions_per_account: usize,
-    /// Above this limit, messages wait in the message log. If a stanza cannot wait there, the session is closed because
-    /// its client reads too slowly.
-    #[property("sessions.inbox_stanzas", "Stanzas waiting in memory for a session", range = 100..=100_000, restart)]
+    /// Above this limit, messages are queued in the message log instead. If a stanza cannot be stored there, the
+    /// session is closed because its client is reading too slowly.
+    #[property("sessions.inbox_stanzas", "Maximum stanzas queued per session", range = 100..=100_000, restart)]
     #[default(4096)]
     pub inbox_stanzas: usize,
-    /// This limit counts only accounts without a session.
-    #[property("accounts.cache_size", "Accounts kept in memory", range = 0..=1_000_000, restart)]
+    /// Only accounts without a session count toward this limit.
+    #[property("accounts.cache_size", "Account cache size", range = 0..=1_000_000, restart)]
     #[default(10_000)]
     pub cached_accounts: usize,
-    /// Traces of messages.
+    /// Delivery trace settings.
     #[properties]
     pub trace: TraceSettings,
 }
 
 impl Router {
-    /// Applies the settings that can change while the router runs.
+    /// Applies the settings that can change without a restart.
     pub fn configure(&self, settings: Settings) {
         self.trust_policy.set_trust(settings.trust);
         self.tracer.set_trace(settings.trace);
@@ -45,27 +45,27 @@ impl Router {
     }
 }
 
-/// Settings of [trust](crate::Trust).
+/// Settings that determine a sender's [trust level](crate::Trust) and what it permits.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TrustSettings {
-    /// Addresses and domains that are never treated as strangers, such as bots or a partner's server. Subdomains are
-    /// not included.
+    /// JIDs and domains that are never treated as strangers, such as bots or a partner's server. Subdomains are not
+    /// included.
     #[property("trust.senders", "Trusted senders", list = SENDERS)]
     #[effects(none)]
     pub senders: Vec<Jid>,
-    /// Applies to requests (IQs) such as calls and file transfers. The default (usual) allows contacts, users of the
-    /// same host, and others who cannot have guessed the client's address.
-    #[property("trust.iq_senders", "Calls and other requests reach a client from")]
+    /// Applies to requests (IQs) such as calls and file transfers. The default (usual) allows contacts, users on the
+    /// same host, and other senders who cannot have guessed the client's full JID.
+    #[property("trust.iq_senders", "Allow calls and other requests from")]
     #[effects(none)]
     pub iq_senders: IqSenders,
-    /// For example, bots. Their clients receive requests (IQs) from anyone, so anyone can find out whether they are
-    /// online.
-    #[property("trust.iq_recipients", "Accounts and hosts that get requests from everybody", list = SENDERS)]
+    /// Intended for bots and similar accounts. Their clients receive requests (IQs) from any sender, so anyone can find
+    /// out whether they are online.
+    #[property("trust.iq_recipients", "Accounts and hosts that accept requests from anyone", list = SENDERS)]
     #[effects(none)]
     pub iq_recipients: Vec<Jid>,
-    /// Messages and contact requests that another domain and its subdomains may send in one hour to users who do not
-    /// know the sender. Half of them may come at once. 0 means no limit.
-    #[property("s2s.stranger_messages", "Messages to strangers per domain and hour", range = 0..=10_000_000)]
+    /// The number of messages and contact requests that a remote domain and its subdomains may send per hour to users
+    /// who do not know the sender. Up to half may arrive in a single burst. 0 means no limit.
+    #[property("s2s.stranger_messages", "Hourly limit on stranger messages per domain", range = 0..=10_000_000)]
     #[effects(none)]
     #[default(5_000)]
     pub domain_messages: u32,
@@ -76,10 +76,10 @@ pub struct TrustSettings {
 pub enum IqSenders {
     /// Contacts and trusted senders.
     Contacts,
-    /// Also users of the same host, and others who cannot have guessed the full JID.
+    /// Also users on the same host, and other senders who cannot have guessed the full JID.
     #[default]
     Usual,
-    /// Everybody. Strangers can then find out who is online.
+    /// Any sender. This lets strangers find out who is online.
     Everybody,
 }
 
@@ -89,18 +89,18 @@ impl Choice for IqSenders {
         (
             Self::Usual,
             "usual",
-            StaticText("Contacts, colleagues, and others who know its address"),
+            StaticText("Contacts, users on the same host, and others who know the full JID"),
         ),
-        (Self::Everybody, "everybody", StaticText("Everybody")),
+        (Self::Everybody, "everybody", StaticText("Everyone")),
     ];
 }
 
 const SENDERS: Check = Check {
-    allowed: StaticText("addresses without a resource, and domains"),
+    allowed: StaticText("bare JIDs and domains"),
     is_allowed: |text| text.parse::<Jid>().is_ok_and(|jid| jid.is_bare()),
 };
 
-/// Check for properties with domains.
+/// Validator for properties that list domains.
 pub const DOMAINS: Check = Check {
     allowed: StaticText("domain names, such as \"example.org\""),
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),

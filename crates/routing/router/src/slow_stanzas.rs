@@ -1,9 +1,10 @@
-//! Stanzas of a client that wait, usually for the database.
+//! Moves a client's slow stanzas, typically those waiting for the database, to background tasks.
 //!
-//! A client's stanzas are handled one after another. If one of them has to wait, it is finished in a task of its own, so
-//! that the next ones are not held up. A stanza still waits for earlier ones with the same recipient, because these must
-//! stay in order (RFC 6120 §10.1). Presence waits for all earlier presence: a client must not seem available after it
-//! has logged out.
+//! A client's stanzas are normally handled sequentially. One that blocks is finished in a separate task so that it does
+//! not hold up the rest, subject to two ordering rules:
+//!
+//! - Stanzas to the same recipient stay in order (RFC 6120 §10.1).
+//! - All presence stays in order, so that a client never appears available after logging out.
 
 use std::{
     future::{Future, poll_fn},
@@ -23,43 +24,44 @@ use tokio::{sync::Notify, time::sleep};
 
 use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber};
 
-/// Time for which one stanza may hold up the next ones, if no other is waiting. A database that works answers within it.
-/// So a client usually gets its answers in order.
+/// Time for which a stanza may block later ones, provided that none is in the background yet. A healthy database
+/// responds sooner, so clients usually receive their responses in order.
 const GRACE: Duration = Duration::from_millis(500);
-/// Maximum number of waiting stanzas of one client. With more, the next ones are not handled.
+/// Maximum number of background stanzas per client. Above it, no further stanzas are accepted.
 const STANZAS_MAX: usize = 100;
-/// Maximum size of these stanzas in bytes.
+/// Maximum total size in bytes of a client's background stanzas.
 const BYTES_MAX: usize = 1024 * 1024;
-/// A request is large if it needs this many bytes. One with thousands of tags can need megabytes. The large
-/// requests of an account are handled one after another.
+/// Memory use at which a request counts as large. One with thousands of tags can need megabytes, so each account's
+/// large requests are serialized.
 const LARGE_REQUEST_BYTES: usize = 512 * 1024;
 
-/// Waiting stanzas of one client, oldest first.
+/// One client's background stanzas, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct SlowStanzas {
     state: Mutex<State>,
     finished: Notify,
-    /// The current stanza must not hold up the session: see [`Session::continue_in_background`].
+    /// Whether the current stanza must move to the background as soon as it blocks. See
+    /// [`Session::continue_in_background`].
     is_grace_over: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
     waiting: Vec<(u64, QueuedStanza)>,
-    /// Number of the last one.
+    /// The most recently assigned sequence number.
     last: u64,
 }
 
-/// Properties of a waiting stanza that decide for which others it waits.
+/// The properties of a background stanza that determine its ordering and memory cost.
 #[derive(Debug, Clone, Copy)]
 struct QueuedStanza {
-    /// Hash of the recipient. Two recipients with the same hash only wait for each other without need.
+    /// Hash of the recipient. A collision only causes unnecessary waiting.
     recipient: u64,
     is_presence: bool,
     bytes: usize,
 }
 
-/// A waiting stanza. It is finished when this is dropped.
+/// Guard for a background stanza, which marks it as finished on drop.
 struct Entry {
     session: Arc<Session>,
     number: u64,
@@ -70,7 +72,7 @@ impl QueuedStanza {
         let mut hasher = DefaultHasher::new();
         let to = stanza.to.as_ref().unwrap_or(account);
         to.bare_str().hash(&mut hasher);
-        // Requests to the server that concern different things need no order. So a ping waits for nothing.
+        // Requests to the server are only ordered within a namespace, so a ping never waits for unrelated requests.
         let is_for_server = to.local().is_none() || to == account;
         if is_for_server && matches!(stanza.kind, Kind::Iq(_)) {
             stanza.children.first().map(Child::ns).hash(&mut hasher);
@@ -87,10 +89,12 @@ impl QueuedStanza {
     }
 }
 
-/// Memory that a stanza needs while it is handled, in bytes. A request is parsed into a tree.
+/// Estimates the memory in bytes needed to handle a stanza, including the parsed tree of an IQ payload.
 fn memory_of(stanza: &Stanza) -> usize {
-    let payload = stanza.children.first().filter(|_| matches!(stanza.kind, Kind::Iq(_)));
-    stanza.size() + payload.map_or(0, |payload| tree::overhead(payload.bytes()))
+    match (stanza.kind, stanza.children.first()) {
+    (Kind::Iq(_), Some(payload)) => stanza.size() + tree::overhead(payload.bytes()),
+    _ => stanza.size(),
+    }
 }
 
 impl State {
@@ -110,7 +114,7 @@ impl SlowStanzas {
         self.state.lock().waiting.is_empty()
     }
 
-    /// Whether a new stanza must wait for one of these.
+    /// Returns whether a new stanza must wait for one that is in the background.
     fn precede(&self, queued: &QueuedStanza) -> bool {
         self.state.lock().must_wait(queued, u64::MAX)
     }
@@ -123,7 +127,7 @@ impl SlowStanzas {
         number
     }
 
-    /// Lets the work run for at most [`GRACE`]. Returns whether it is finished.
+    /// Drives `work` for at most [`GRACE`], and returns whether it finished.
     async fn is_finished_in_grace(&self, work: &mut BoxFuture<()>) -> bool {
         let mut grace = pin!(sleep(GRACE));
         let poll = poll_fn(|cx| match work.as_mut().poll(cx) {
@@ -134,7 +138,7 @@ impl SlowStanzas {
         poll.await
     }
 
-    /// Whether too many stanzas wait.
+    /// Returns whether the background stanzas exceed their count or size limit.
     pub(crate) fn is_full(&self) -> bool {
         self.state.lock().is_full()
     }
@@ -158,15 +162,15 @@ impl SlowStanzas {
 }
 
 impl Session {
-    /// Moves the stanza that is being handled to a task of its own as soon as it waits. Call this before a wait that may
-    /// end only when the client has read: the session sends nothing while it handles a stanza itself.
+    /// Moves the current stanza to a background task as soon as it blocks. Call this before any wait that depends on
+    /// the client reading, because the session cannot write while it handles a stanza inline.
     pub fn continue_in_background(&self) {
         self.slow_stanzas.is_grace_over.store(true, Ordering::Relaxed);
     }
 }
 
 impl Entry {
-    /// Waits until no earlier stanza has to be finished first.
+    /// Waits until all earlier stanzas that this one must follow have finished.
     async fn wait_for_turn(&self, queued: &QueuedStanza) {
         let is_next = |state: &State| !state.must_wait(queued, self.number);
         self.session.slow_stanzas.until(is_next).await;
@@ -190,12 +194,13 @@ impl Drop for Entry {
 }
 
 impl Router {
-    /// Accepts a stanza from a local client. Its `from` is already set. When this returns, the client's next stanza may
-    /// be handled, unless [`Session::has_too_many_stanzas`]. [`Session::stanzas_handled`] waits for those that take
-    /// longer.
+    /// Accepts a stanza from a local client. Its `from` must already be set.
     ///
-    /// `number` is the stanza's number on a stream with acknowledgements (XEP-0198). It counts as handled once
-    /// everything that it changed is in the database.
+    /// Once the future completes, the next stanza may be accepted, unless [`Session::has_too_many_stanzas`] is true.
+    /// This one may still be running in the background, which [`Session::stanzas_handled`] waits for.
+    ///
+    /// `number` is the stanza's sequence number if the stream uses acks (XEP-0198). The stanza counts as handled once
+    /// all of its changes are committed.
     pub fn accept(
         self: &Arc<Self>,
         sender: &Arc<Session>,
@@ -204,7 +209,7 @@ impl Router {
     ) -> impl Future<Output = ()> + Send + use<> {
         let queued = QueuedStanza::of(&stanza, &sender.account.jid);
         let number = number.map(|number| sender.pending_acks.number(number));
-        // On the heap, because few sessions handle a stanza at any moment: the others need no memory for it.
+        // Box the future so that idle sessions, which are the vast majority, do not pay for its size.
         let mut work: BoxFuture<()> = Box::pin(self.clone().handle(sender.clone(), stanza, number));
         if queued.bytes >= LARGE_REQUEST_BYTES {
             let account = sender.account.clone();
@@ -213,6 +218,7 @@ impl Router {
                 work.await;
             });
         }
+
         let (router, sender) = (self.clone(), sender.clone());
         async move {
             sender.slow_stanzas.is_grace_over.store(false, Ordering::Relaxed);
@@ -223,7 +229,7 @@ impl Router {
         }
     }
 
-    /// Finishes a stanza that has to wait, in a task of its own if that takes long.
+    /// Finishes a stanza that could not complete immediately, moving it to a background task if necessary.
     async fn finish_slowly(
         self: Arc<Self>,
         sender: Arc<Session>,
@@ -243,6 +249,7 @@ impl Router {
         if is_done {
             return;
         }
+
         base::metrics::STANZAS_SLOW.increment();
         let entry = Entry {
             number: slow_stanzas.add(queued),
@@ -253,7 +260,7 @@ impl Router {
             if must_wait {
                 entry.wait_for_turn(&queued).await;
             }
-            // A client that has resumed its stream during that wait sends the stanza again.
+            // If the client resumed its stream during the wait, it will retransmit the stanza.
             let is_repeated = ack_guard.as_ref().is_some_and(|guard| !guard.is_current());
             if !(must_wait && is_repeated) {
                 work.await;
@@ -266,7 +273,7 @@ impl Router {
     }
 }
 
-/// Lets the work do what it can do without waiting. Returns whether that was all.
+/// Polls `work` once and returns whether it finished.
 async fn is_finished(work: &mut BoxFuture<()>) -> bool {
     poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_ready())).await
 }

@@ -1,13 +1,13 @@
-//! Tells the MAM results and PubSub events that a user requested from a remote stranger apart from forged ones.
+//! Distinguishes the MAM results and PubSub events that a user requested from a remote stranger from forged ones.
 //!
-//! A request is remembered as a correspondent whose resource names what was requested. It therefore reaches all nodes and
-//! survives a restart, without making the bare JID a contact.
+//! Each request is recorded as a correspondent whose resourcepart identifies what was requested. The record therefore
+//! reaches all nodes and survives a restart, without making the bare JID a contact.
 
 use protocol::{Child, IqType, Jid, Kind, Stanza, ns};
 
 use crate::{Account, StanzaView, view::is_key_or_avatar};
 
-/// The correspondent to remember for a MAM query (XEP-0313 §4) or a subscription (XEP-0060 §6.1).
+/// Returns the correspondent to record for a MAM query (XEP-0313 §4) or a subscription (XEP-0060 §6.1).
 pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
     let (Kind::Iq(IqType::Set), Some(to), Some(payload)) = (request.kind, &request.to, request.children.first()) else {
         return None;
@@ -17,14 +17,14 @@ pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
     }
     let pubsub = request.find("pubsub", ns::PUBSUB)?.to_element();
     let node = pubsub.find("subscribe", ns::PUBSUB)?.get("node")?;
-    // Clients subscribe to these automatically, even at a spammer, and genuine events need no exemption.
+    // Clients subscribe to these automatically, even if they are a spammer's, and genuine events need no exemption.
     if is_key_or_avatar(node) {
         return None;
     }
     node_key(to, node)
 }
 
-/// Whether a message holds only events and results that the account requested from its sender.
+/// Returns whether a message contains only events and results that the account requested from its sender.
 pub fn is_solicited(account: &Account, view: &StanzaView<'_>) -> bool {
     let Some(from) = view.author().filter(|from| from.is_bare()) else {
         return false;

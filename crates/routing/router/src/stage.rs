@@ -1,10 +1,10 @@
 //! Stages: the extension point for everything that inspects, changes, records or stops a stanza.
 //!
-//! The router defines the [`Point`]s on a stanza's path, and runs the stages of each point in the order in which it was
-//! given them. The server's list is in `extensions/im/src/stages/mod.rs`.
+//! The router defines the [`Point`]s on a stanza's path and runs each point's stages in list order. The server's stage
+//! list is in `extensions/im/src/stages/mod.rs`.
 //!
-//! A stage is a synchronous function, so passing it allocates nothing. One that needs I/O for a particular stanza
-//! returns [`Verdict::wait`], and the next stage runs only after that future has finished.
+//! A stage is a synchronous function, so running it does not allocate. One that needs I/O for a particular stanza
+//! returns [`Verdict::wait`], and the next stage runs only after that future has completed.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use protocol::StanzaError;
 
 use crate::{Account, FilterResult, Flow, Router, unavailable};
 
-/// One entry in the list of stages.
+/// A handler attached to a point in the routing pipeline.
 pub struct Stage {
     point: Point,
     handler: Box<dyn Handler>,
 }
 
-/// A place on a stanza's path, in the order in which a stanza reaches them.
+/// The points in the routing pipeline, in the order in which a stanza reaches them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Point {
     /// A local client has sent the stanza. [`Flow::sender`] is set, and its profile is loaded.
@@ -63,7 +63,7 @@ pub enum Verdict<'a> {
 }
 
 impl Stage {
-    /// A stage without state.
+    /// Creates a stage from a stateless function.
     #[must_use]
     pub fn new<F>(point: Point, function: F) -> Self
     where
@@ -75,7 +75,7 @@ impl Stage {
         }
     }
 
-    /// A stage that is a method of `component`.
+    /// Creates a stage that calls a method on `component`.
     #[must_use]
     pub fn of<T, F>(point: Point, component: &Arc<T>, method: F) -> Self
     where
@@ -171,7 +171,7 @@ impl Router {
     ///
     /// # Errors
     ///
-    /// If the database is unavailable, or a stage rejects the stanza.
+    /// Fails if the database is unavailable or a stage rejects the stanza.
     pub async fn filter_received(
         self: &Arc<Self>,
         flow: &mut Flow<'_>,

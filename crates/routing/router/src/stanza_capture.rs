@@ -1,5 +1,7 @@
-//! Recording of one session's stanzas, for an administrator who looks into a problem. It is nearly always off, and then
-//! costs one relaxed load per stanza. It stops by itself, and its size is limited.
+//! Captures one session's stanzas so that an administrator can debug a problem.
+//!
+//! Captures are bounded in size and expire automatically. While none is running, which is nearly always, the cost is
+//! one relaxed load per stanza.
 
 use std::{
     collections::VecDeque,
@@ -13,12 +15,12 @@ use protocol::Stanza;
 use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
-/// Maximum number of recorded stanzas. The oldest are removed first.
+/// Maximum number of captured stanzas. The oldest are evicted first.
 pub const CAPTURED_STANZAS_MAX: usize = 256;
-/// Maximum size of the recorded stanzas, in bytes.
+/// Maximum total size of the captured stanzas, in bytes.
 pub const CAPTURED_BYTES_MAX: usize = 512 * 1024;
 
-/// Recorder of a session's stanzas.
+/// Captures a session's stanzas on demand.
 #[derive(Debug, Default)]
 pub struct StanzaCapture {
     is_open: AtomicBool,
@@ -34,14 +36,14 @@ pub enum Direction {
     Out,
 }
 
-/// A recorded stanza.
+/// A stanza recorded during a capture.
 #[derive(Debug, Clone)]
 pub struct CapturedStanza {
-    /// Number of the stanza since the recording started, from 1.
+    /// The stanza's 1-based sequence number within the capture.
     pub number: u64,
     /// When the stanza was captured.
     pub at: Timestamp,
-    /// Direction.
+    /// Whether the client sent or received the stanza.
     pub direction: Direction,
     /// The stanza. Its children are shared, not copied.
     pub stanza: Stanza,
@@ -52,9 +54,9 @@ pub struct CapturedStanza {
 pub struct CaptureBatch {
     /// The stanzas, oldest first.
     pub stanzas: Vec<CapturedStanza>,
-    /// Remaining time of the recording.
+    /// Time until the capture expires.
     pub remaining: Duration,
-    /// Whether the texts of messages may be shown.
+    /// Whether message bodies may be displayed.
     pub shows_text: bool,
 }
 
@@ -68,13 +70,13 @@ struct Recording {
 }
 
 impl StanzaCapture {
-    /// Whether the recording is on.
+    /// Returns whether a capture is running.
     pub fn is_open(&self) -> bool {
         self.is_open.load(Relaxed)
     }
 
-    /// Starts a recording for this time, and deletes an earlier one. `shows_text`: whether the texts of messages may be
-    /// shown.
+    /// Starts a capture for the given duration, discarding any previous one. `shows_text` controls whether message
+    /// bodies may be displayed.
     pub fn open(&self, time: Duration, shows_text: bool) {
         *self.recording.lock() = Some(Recording {
             until: Instant::now() + time,
@@ -86,13 +88,13 @@ impl StanzaCapture {
         self.is_open.store(true, Relaxed);
     }
 
-    /// Stops the recording and deletes it. Returns whether it was on.
+    /// Stops and discards the capture. Returns whether one was running.
     pub fn close(&self) -> bool {
         self.is_open.store(false, Relaxed);
         self.recording.lock().take().is_some()
     }
 
-    /// Stops the recording if its time is over.
+    /// Stops and discards the capture if it has expired.
     pub fn close_if_expired(&self) {
         let mut recording = self.recording.lock();
         if recording.as_ref().is_some_and(Recording::is_over) {
@@ -101,7 +103,7 @@ impl StanzaCapture {
         }
     }
 
-    /// Records a stanza. Call it only if [`Self::is_open`].
+    /// Records a stanza. Callers should check [`Self::is_open`] first.
     #[cold]
     pub fn record(&self, direction: Direction, stanza: &Stanza) {
         self.close_if_expired();
@@ -110,7 +112,7 @@ impl StanzaCapture {
         }
     }
 
-    /// Stanzas with a higher number than `after`; `None` if the recording is off.
+    /// Returns the stanzas with a sequence number above `after`, or `None` if no capture is running.
     #[must_use]
     pub fn read(&self, after: u64) -> Option<CaptureBatch> {
         self.close_if_expired();

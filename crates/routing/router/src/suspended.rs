@@ -1,5 +1,5 @@
-//! Suspended sessions: those without a connection, which their clients may still resume (XEP-0198 §5). A login above
-//! the session limit of its account replaces one of them, on any node.
+//! Finds suspended sessions, which are disconnected but may still be resumed (XEP-0198 §5). A login that would exceed
+//! the account's session limit replaces one of them, on any node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use crate::{Session, SessionEntry, SessionTable, bind::Holder, peers::frame::LongestSuspended};
 
-/// Timeout for another node to name its session. The login waits for it.
+/// Time allowed for peers to respond. The login is blocked in the meantime.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Answer to [`LongestSuspended`].
+/// The response to [`LongestSuspended`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SuspendedSession {
     generation: u64,
@@ -21,16 +21,16 @@ pub(crate) struct SuspendedSession {
 }
 
 impl SessionTable {
-    /// Finds the session of the account that has been suspended longest. Returns `None` if all have a connection.
+    /// Finds the account's longest-suspended session on any node, or `None` if all are connected.
     pub(crate) async fn longest_suspended(&self, account: &Jid) -> Option<Holder> {
-        let elsewhere = self.suspended_elsewhere(account).await;
-        let here = self.suspended_here(account.bare_str());
-        let here = here.map(|(since, session)| (micros_since(since), Holder::Local(session)));
-        let longest = elsewhere.into_iter().chain(here).max_by_key(|(micros, _)| *micros);
+        let remote = self.suspended_elsewhere(account).await;
+        let local = self.suspended_here(account.bare_str());
+        let local = local.map(|(since, session)| (micros_since(since), Holder::Local(session)));
+        let longest = remote.into_iter().chain(local).max_by_key(|(micros, _)| *micros);
         longest.map(|(_, holder)| holder)
     }
 
-    /// Names the session of a bare JID on this node that has been suspended longest.
+    /// Handles a peer's query for the account's longest-suspended session on this node.
     pub(crate) fn name_suspended(&self, account: &str) -> Option<SuspendedSession> {
         let (since, session) = self.suspended_here(account)?;
         Some(SuspendedSession {
@@ -45,8 +45,8 @@ impl SessionTable {
         suspended.min_by_key(|(since, _)| *since)
     }
 
-    /// For each other node with sessions of the account, the one that has been suspended longest, and for how long in
-    /// microseconds. A node that does not answer in time has none.
+    /// Returns each peer's longest-suspended session for the account, with its suspension time in microseconds. Peers
+    /// that do not respond in time are skipped.
     async fn suspended_elsewhere(&self, account: &Jid) -> Vec<(u64, Holder)> {
         let entries = self.cluster_state.remote_sessions.of(account.bare_str());
         if entries.is_empty() {

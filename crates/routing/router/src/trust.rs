@@ -1,7 +1,7 @@
-//! How a sender stands to a recipient. Every quota that others can fill is divided by it.
+//! Classifies senders by trust level. Every quota that other parties can fill is partitioned by this level.
 //!
-//! Chat rooms and publish-subscribe are [relays](crate::Service::is_relay): they send what others have written. An
-//! account does not trust them for being here. [`TrustPolicy::sender_of`] looks behind them where it can.
+//! Rooms and PubSub services are [relays](crate::Service::is_relay): they deliver content written by others, so being
+//! local does not make them trusted. [`TrustPolicy::sender_of`] identifies the original author where possible.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -13,31 +13,32 @@ use protocol::{
 
 use crate::{Account, Hosts, Services, SessionTable, TrustSettings, message_rules::is_archive_result};
 
-/// How a sender stands to an account.
+/// A sender's trust level relative to an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Trust {
-    /// The account itself, this server, its services and components, and senders that an administrator has named.
+    /// The account itself, this server, its services and components, and senders allowlisted by an administrator.
     Trusted,
-    /// Somebody in the account's roster or shared groups, somebody that the user has written to, or a room that the
-    /// user has entered. A request that waits for an answer makes nobody a contact.
+    /// A JID in the account's roster or shared groups, one that the user has written to, or a room that the user has
+    /// joined. A pending subscription request does not make its sender a contact.
     Contact,
-    /// Any other account of this server.
+    /// Any other local account.
     LocalStranger,
-    /// Anybody else, guests included. They can invent addresses, so they count by [`TrustPolicy::origin`].
+    /// Any other sender, including guests. Such senders can invent JIDs, so they are counted by
+    /// [`TrustPolicy::origin`].
     RemoteStranger,
 }
 
-/// The party behind a stanza for an account.
+/// The effective sender of a stanza that is addressed to an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sender<'a> {
-    /// Its address: see [`TrustPolicy::author`].
+    /// The author's JID. See [`TrustPolicy::author`].
     pub jid: Cow<'a, Jid>,
-    /// How it stands to the account.
+    /// The author's trust level for the account.
     pub trust: Trust,
 }
 
 impl Trust {
-    /// Whether the sender is a local or a remote stranger.
+    /// Returns whether the sender is a local or remote stranger.
     #[must_use]
     pub fn is_stranger(self) -> bool {
         matches!(self, Self::LocalStranger | Self::RemoteStranger)
@@ -67,8 +68,8 @@ impl TrustPolicy {
         }
     }
 
-    /// How an address stands to an account. Its profile must be loaded, as it is for filters. For a stanza, use
-    /// [`Self::sender_of`].
+    /// Returns a JID's trust level for an account. The account's profile must be loaded, as it always is in filters. To
+    /// classify a stanza, use [`Self::sender_of`].
     #[must_use]
     pub fn trust(&self, account: &Account, sender: &Jid) -> Trust {
         let is_relay = self.is_relay(sender);
@@ -84,7 +85,7 @@ impl TrustPolicy {
         }
     }
 
-    /// How a sender stands to this server and its services. Nobody is their contact.
+    /// Returns a sender's trust level for the server and its services, which have no contacts.
     #[must_use]
     pub fn trust_of_server(&self, sender: &Jid) -> Trust {
         match self.is_server(sender) || self.is_named(sender) {
@@ -93,14 +94,14 @@ impl TrustPolicy {
         }
     }
 
-    /// The party behind a stanza for an account, and how it stands to the account.
+    /// Returns a stanza's effective sender and that sender's trust level for `account`.
     ///
-    /// | stanza | counts as |
+    /// | stanza | attributed to |
     /// |---|---|
-    /// | copy of a received message (XEP-0280) | that message |
-    /// | invitation by way of a local room | from the inviter |
-    /// | private message or request of an occupant there | from a stranger, until the user writes to that occupant |
-    /// | presence and messages for all in a local room, answers | from a contact |
+    /// | carbon of a received message (XEP-0280) | the sender of the original |
+    /// | invitation mediated by a local room | the inviter |
+    /// | private message or request from an occupant of a local room | a stranger, until the user writes to them |
+    /// | presence, groupchat message or response from a local room | a contact |
     #[must_use]
     pub fn sender_of<'a>(&self, account: &Account, stanza: &'a Stanza) -> Sender<'a> {
         let Some(jid) = self.author(stanza) else {
@@ -123,8 +124,8 @@ impl TrustPolicy {
         Sender { jid, trust }
     }
 
-    /// The sender of a stanza. If a local room passes an invitation or its refusal on, it is the person that the room
-    /// names (XEP-0045 §7.8.2).
+    /// Returns the stanza's author. For an invitation or decline mediated by a local room, this is the user that the
+    /// room names (XEP-0045 §7.8.2).
     #[must_use]
     pub fn author<'a>(&self, stanza: &'a Stanza) -> Option<Cow<'a, Jid>> {
         let from = stanza.from.as_ref()?;
@@ -133,8 +134,8 @@ impl TrustPolicy {
         Some(inviter.map_or(Cow::Borrowed(from), Cow::Owned))
     }
 
-    /// The party that answers for a sender: the bare JID of a local account, the host of a guest, the domain of a local
-    /// service, or the [registrable domain](Jid::registrable_domain) of anybody else.
+    /// Returns the party that is accountable for a sender: a local account's bare JID, a guest's host, a local
+    /// service's domain, or otherwise the [registrable domain](Jid::registrable_domain).
     #[must_use]
     pub fn origin<'a>(&self, sender: &'a Jid) -> &'a str {
         if self.is_local_account(sender) {
@@ -146,18 +147,18 @@ impl TrustPolicy {
         }
     }
 
-    /// Whether an address belongs to a local service that [sends what others have written](crate::Service::is_relay).
+    /// Returns whether a JID belongs to a local [relay](crate::Service::is_relay).
     #[must_use]
     pub fn is_relay(&self, address: &Jid) -> bool {
         self.services.is_relay(address.domain())
     }
 
-    /// Replaces the settings. They hold from the next stanza on.
+    /// Replaces the settings, effective from the next stanza.
     pub fn set_trust(&self, settings: TrustSettings) {
         self.settings.store(Arc::new(settings));
     }
 
-    /// Whether an address is that of a host, or belongs to a service or a component.
+    /// Returns whether a JID is a host itself, or belongs to a local service or component.
     fn is_server(&self, address: &Jid) -> bool {
         match self.hosts.contains(address.domain()) {
             true => address.local().is_none(),
@@ -167,8 +168,8 @@ impl TrustPolicy {
 
     fn is_named(&self, sender: &Jid) -> bool {
         let settings = self.settings();
-        let mut named = settings.senders.iter().map(Jid::as_str);
-        named.any(|named| named == sender.bare_str() || named == sender.domain())
+        let mut allowlist = settings.senders.iter().map(Jid::as_str);
+        allowlist.any(|entry| entry == sender.bare_str() || entry == sender.domain())
     }
 
     fn is_local_account(&self, address: &Jid) -> bool {
@@ -182,13 +183,13 @@ impl TrustPolicy {
         }
     }
 
-    /// The current settings.
+    /// Returns the current settings.
     pub fn settings(&self) -> Guard<Arc<TrustSettings>> {
         self.settings.load()
     }
 }
 
-/// Whether a relay sends such a stanza only to those who have entered a room, or have sent a request.
+/// Returns whether a relay only sends this kind of stanza to users who have joined a room or sent a request.
 fn is_asked_for(stanza: &Stanza, from: &Jid) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Groupchat | MessageType::Error) | Kind::Presence(_) => true,
@@ -197,7 +198,8 @@ fn is_asked_for(stanza: &Stanza, from: &Jid) -> bool {
     }
 }
 
-/// The people in whose name a room passes on an invitation or its refusal (XEP-0045 §7.8.2). An honest room names one.
+/// Returns the users on whose behalf a room mediates an invitation or decline (XEP-0045 §7.8.2). A well-behaved room
+/// names exactly one.
 pub fn inviters(message: &Stanza) -> Vec<Jid> {
     let mut inviters = Vec::new();
     for x in message.children.iter().filter(|child| child.is_in(ns::MUC_USER)) {

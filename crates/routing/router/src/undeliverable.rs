@@ -1,4 +1,4 @@
-//! Stanzas that another server or a component does not get.
+//! Retry and bounce rules for stanzas that cannot be delivered to a remote server or a component.
 
 use std::{
     borrow::Borrow,
@@ -11,18 +11,20 @@ use protocol::{Condition, Element, Jid, Kind, MessageType, PresenceType, Stanza,
 
 use crate::Router;
 
-/// Name and namespace of the application-specific condition of [`in_doubt`].
+/// The application-specific condition used by [`in_doubt`], as `(name, namespace)`.
 const IN_DOUBT: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
-/// Name and namespace of the application-specific condition of [`over_quota`].
+/// The application-specific condition used by [`over_quota`], as `(name, namespace)`.
 const OVER_QUOTA: (&str, &str) = ("over-quota", "urn:hearth:errors");
-/// Time for which the stanzas of a room wait for an occupant who cannot be reached. A restart of a server takes less.
+/// Time for which a room's stanzas stay queued for an unreachable occupant. Long enough to outlast a server restart.
 pub const ROOM_RETRY_TIME: Duration = Duration::from_secs(5 * 60);
-/// Time for which the presence waits that tells an occupant of the removal from a room.
+/// Time for which the presence announcing an occupant's removal from a room stays queued.
 const REMOVAL_RETRY_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Router {
-    /// Time for which a stanza waits while its server or component cannot be reached. It is zero unless a room of this
-    /// server sends the stanza to a client. Other senders get an error and can try again; a room cannot.
+    /// Returns how long to keep a stanza queued while its server or component is unreachable.
+    ///
+    /// This is zero except for stanzas from a local room to a client. Other senders can retry after a bounce, but a
+    /// room cannot.
     #[must_use]
     pub fn retry_time(&self, stanza: &Stanza) -> Duration {
         let is_for_client = stanza.to.as_ref().is_some_and(|to| !to.is_bare());
@@ -40,8 +42,8 @@ impl Router {
         }
     }
 
-    /// Returns stanzas that wait no longer. A room gets one error for each occupant who has missed something, also if
-    /// that is only presence. It then removes the occupant, who enters again.
+    /// Bounces stanzas that will no longer be retried. A room receives one error per occupant who missed anything, even
+    /// just presence. It then removes the occupant, whose client rejoins.
     pub async fn return_all(self: &Arc<Self>, stanzas: Vec<Stanza>, error: &StanzaError) {
         let mut reported = HashSet::new();
         for stanza in stanzas {
@@ -61,13 +63,13 @@ impl Router {
         }
     }
 
-    /// Returns an undeliverable stanza with an error to its sender, if that [expects an answer](expects_answer).
+    /// Bounces an undeliverable stanza if its sender [expects a response](expects_answer).
     pub async fn return_to_sender(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_refusal(stanza, error);
         self.return_error(stanza, error).await;
     }
 
-    /// Like [`Self::return_to_sender`], for a stanza that is malformed or too large.
+    /// Like [`Self::return_to_sender`], but for a stanza that is malformed or too large.
     pub async fn refuse_malformed(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_malformed(stanza, error);
         self.return_error(stanza, error).await;
@@ -85,8 +87,9 @@ impl Router {
     }
 }
 
-/// Drops the waiting presence that tells an occupant of the removal from a room, and that room's earlier stanzas for the
-/// occupant. Without such presence nothing is dropped. See [`Service::withdraw_removal`](crate::Service::withdraw_removal).
+/// Drops a queued presence that announces an occupant's removal from a room, along with the room's earlier stanzas for
+/// that occupant. Does nothing if no such presence is queued. See
+/// [`Service::withdraw_removal`](crate::Service::withdraw_removal).
 pub fn drop_former_visit<T: Borrow<Stanza>>(waiting: &mut VecDeque<T>, room: &Jid, occupant: &Jid) {
     let is_of_visit = |stanza: &Stanza| {
         stanza.to.as_ref() == Some(occupant) && stanza.from.as_ref().map(Jid::bare_str) == Some(room.as_str())
@@ -101,43 +104,46 @@ pub fn drop_former_visit<T: Borrow<Stanza>>(waiting: &mut VecDeque<T>, room: &Ji
     }
 }
 
-/// Whether presence of a room is about its recipient (XEP-0045 §7.2.2, status 110).
+/// Returns whether a room's presence is a self-presence (XEP-0045 §7.2.2, status 110).
 fn is_self_presence(presence: &Stanza) -> bool {
     let is_self = |child: &Element| child.is("status", ns::MUC_USER) && child.get("code") == Some("110");
     let user = presence.find("x", ns::MUC_USER);
     user.is_some_and(|user| user.to_element().elements().any(is_self))
 }
 
-/// Error for a stanza that may or may not have arrived, because its stream broke.
+/// Returns the error for a stanza that may or may not have arrived before its stream broke.
 #[must_use]
 pub fn in_doubt() -> StanzaError {
-    let text = "the connection to the other server broke, and it did not confirm this stanza";
+    let text = "the connection to the remote server was lost before it acknowledged this stanza";
     StanzaError::with_text(Condition::RemoteServerTimeout, text).with_application(Element::new(IN_DOUBT.0, IN_DOUBT.1))
 }
 
-/// Whether an error is that of [`in_doubt`]. It says nothing about the recipient: anybody may have broken the stream.
+/// Returns whether this is an [`in_doubt`] error. Such an error implies nothing about the recipient, since any other
+/// sender may have broken the stream.
 #[must_use]
 pub fn is_in_doubt(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT.0, IN_DOUBT.1))
 }
 
-/// Error for a private message of a room for which the recipient's quota has no space. A room of this server passes it on
-/// to the writer, unlike the errors for what it has sent to all.
+/// Returns the error for a private room message that exceeds the recipient's quota. Unlike errors for broadcast
+/// messages, a local room relays it to the author.
 #[must_use]
 pub fn over_quota() -> StanzaError {
-    let text = "too many messages wait for this occupant; try again later";
+    let text = "too many messages are queued for this occupant; try again later";
     StanzaError::with_text(Condition::ResourceConstraint, text)
         .with_application(Element::new(OVER_QUOTA.0, OVER_QUOTA.1))
 }
 
-/// Whether an error is that of [`over_quota`].
+/// Returns whether this is an [`over_quota`] error.
 #[must_use]
 pub fn is_over_quota(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(OVER_QUOTA.0, OVER_QUOTA.1))
 }
 
-/// Whether the sender learns that a stanza was not delivered. A headline is for now or never. Presence goes to many
-/// contacts, and is sent again anyway; but whoever enters a room waits for it (XEP-0045 §7.2).
+/// Returns whether the sender should be notified if the stanza cannot be delivered.
+///
+/// Headlines are fire-and-forget, and presence is broadcast widely and resent anyway. The exception is a room join, for
+/// which the client awaits a response (XEP-0045 §7.2).
 #[must_use]
 pub fn expects_answer(stanza: &Stanza) -> bool {
     match stanza.kind {

@@ -1,4 +1,4 @@
-//! Test of the connection with another server, for operators.
+//! A federation connectivity test for administrators.
 
 use std::time::Duration;
 
@@ -8,39 +8,41 @@ use tokio::time::Instant;
 
 use crate::{Server, links::Pair};
 
-/// Reason why another server does not answer.
+/// The reason a connectivity test failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NoAnswer {
     /// The domain belongs to this server.
     Local,
-    /// This server cannot connect to the other one, for the reason in the text.
+    /// The outgoing connection failed for the given reason.
     Unreachable(String),
-    /// The other server has got the request. Its answer needs a connection to this server, which it probably cannot
-    /// open.
+    /// The remote server received the ping but did not respond, most likely because it cannot connect back to us.
     Silent,
 }
 
 impl Server {
-    /// Sends a ping (XEP-0199) to the server of a domain. Its answer tests both directions, because each has a
-    /// connection of its own. Returns the time until the answer.
+    /// Pings a remote domain (XEP-0199) and returns the round-trip time.
+    ///
+    /// The response arrives on a separate connection, so this tests both directions.
     ///
     /// # Errors
-    /// If there is no answer.
+    ///
+    /// Fails if the domain is local, is unreachable or does not respond.
     pub async fn test_connection(&self, remote: &Jid) -> Result<Duration, NoAnswer> {
         if self.router.services().is_local(remote.domain()) {
             return Err(NoAnswer::Local);
         }
         let host = self.router.hosts().list().into_iter().next();
         let Some(Ok(local)) = host.map(|host| host.parse::<Jid>()) else {
-            return Err(NoAnswer::Unreachable("this server has no host".to_owned()));
+            return Err(NoAnswer::Unreachable("this server has no virtual hosts".to_owned()));
         };
+
         let pair = Pair::of(&local, remote);
         self.forget_failure(&pair);
         let ping = Stanza::iq(IqType::Get)
             .from(local)
             .to(remote.clone())
             .child(&Element::new("ping", ns::PING));
-        // Each server may need this time to connect to the other.
+        // Allow a full connection timeout for each direction.
         let limit = 2 * Duration::from_secs(self.settings.load().timeout_secs);
         let started_at = Instant::now();
         match self.router.request(ping, limit).await {
@@ -50,7 +52,7 @@ impl Server {
         }
     }
 
-    /// Allows a new attempt at once. Open connections stay.
+    /// Clears a cached failure so that the next attempt starts immediately. Open connections are unaffected.
     fn forget_failure(&self, pair: &Pair) {
         if let Some(link) = self.links.get(pair)
             && !link.report().is_running
@@ -59,7 +61,7 @@ impl Server {
         }
     }
 
-    /// Reason of an error. The failure of the connection has details that users do not get.
+    /// Explains a failed ping, preferring the link's failure because it has details that stanza errors omit.
     fn explain(&self, pair: &Pair, error: &RequestError) -> NoAnswer {
         let failure = self.links.get(pair).and_then(|link| link.report().failure);
         match (failure, error) {
@@ -73,7 +75,7 @@ impl Server {
     }
 }
 
-/// Whether this server has made the error. Any other one is an answer, too.
+/// Returns whether `error` was generated locally. Any other error shows that the remote server responded.
 fn is_from_here(error: &StanzaError) -> bool {
     matches!(
         error.condition,

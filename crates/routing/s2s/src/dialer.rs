@@ -1,4 +1,4 @@
-//! Connects to the addresses of a server. If one does not answer soon, the next one gets its chance, too (RFC 8305 §5).
+//! Connects to a remote server using staggered, concurrent attempts (Happy Eyeballs, RFC 8305 §5).
 
 use std::{collections::VecDeque, io, time::Duration};
 
@@ -13,26 +13,27 @@ use transport::Socket;
 
 use crate::dns::Address;
 
-/// Delay before the next address is tried. It holds after a refusal, too, so it does not show which ports are closed.
+/// Delay between connection attempts. It applies even after "connection refused", so that timing does not reveal which
+/// ports are closed.
 const NEXT_DELAY: Duration = Duration::from_millis(250);
-/// Time after which the kernel ends a connection whose other end confirms nothing.
+/// Time after which the kernel drops a connection whose data remains unacknowledged.
 #[cfg(target_os = "linux")]
 const DEAD_AFTER: Duration = Duration::from_secs(60);
-/// Time without traffic after which the kernel checks a connection.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(120);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Addresses that have not been used yet.
+/// Yields connections to a list of candidate addresses, trying each one once.
 pub(crate) struct Dialer {
     left: VecDeque<Address>,
     attempts: FuturesUnordered<BoxFuture<'static, (Address, io::Result<Socket>)>>,
-    /// Time from which the next address may be tried.
+    /// Earliest time for the next attempt.
     next_at: Instant,
     error: Option<String>,
 }
 
 impl Dialer {
-    /// Prepares connections to these addresses, the best one first.
+    /// Creates a dialer for `addresses`, which must be in order of preference.
     pub(crate) fn new(addresses: Vec<Address>) -> Self {
         Self {
             left: addresses.into(),
@@ -42,7 +43,7 @@ impl Dialer {
         }
     }
 
-    /// Returns the next connection. `None` if no other address answers.
+    /// Returns the next established connection, or `None` once all candidates are exhausted.
     pub(crate) async fn next(&mut self) -> Option<(Address, Socket)> {
         loop {
             tokio::select! {
@@ -57,9 +58,9 @@ impl Dialer {
         }
     }
 
-    /// Error of the last address that did not answer.
+    /// Returns the error from the most recent failed attempt.
     pub(crate) fn last_error(&self) -> &str {
-        self.error.as_deref().unwrap_or("no address answers")
+        self.error.as_deref().unwrap_or("no IP address responded")
     }
 
     fn begin(&mut self) {
@@ -70,17 +71,17 @@ impl Dialer {
     }
 }
 
-/// Connects to one address.
+/// Connects to a single address and configures the socket.
 pub(crate) async fn connect(address: Address) -> io::Result<Socket> {
     let socket = Socket::connect(address.socket).await?;
     socket.set_nodelay(true)?;
-    // One user can cause connections to many servers that do not read.
+    // Cap the kernel send buffer, since one user can trigger connections to many servers that never read.
     transport::limit_unsent_bytes(&socket);
     detect_dead_peer(&socket)?;
     Ok(socket)
 }
 
-/// Has the kernel end the connection if its other end is gone. Servers are silent for hours.
+/// Enables the kernel's dead connection detection. Silence alone means nothing, as s2s streams can be idle for hours.
 pub(crate) fn detect_dead_peer(socket: &Socket) -> io::Result<()> {
     let Some(socket) = socket.as_tcp() else { return Ok(()) };
     let options = SockRef::from(socket);
@@ -119,7 +120,7 @@ mod tests {
         let (closed, dead) = listener().await;
         let (_first_listener, first) = listener().await;
         let (_second_listener, second) = listener().await;
-        // Last, so that no other listener gets its port.
+        // Close this listener last, so that the others cannot reuse its port.
         drop(closed);
         let mut dialer = Dialer::new(vec![dead, first, second]);
         let mut reached = Vec::new();

@@ -1,22 +1,22 @@
-//! Reasons why the server of a domain cannot be reached.
+//! Failures to connect to a remote server.
 
 use std::fmt;
 
 use protocol::{Condition, StanzaError, StreamCondition, StreamError};
 
-const NOT_ALLOWED: &str = "this server does not talk to that domain";
+const NOT_ALLOWED: &str = "federation with this domain is not allowed";
 
-/// Reason why the server of a domain cannot be reached.
+/// The reason a remote server could not be reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// Condition of the error for the senders of waiting stanzas.
+    /// Error condition used to bounce queued stanzas.
     condition: Condition,
-    /// Details for operators.
+    /// Details shown only to administrators.
     reason: String,
 }
 
 impl Failure {
-    /// The domain has no XMPP server (RFC 6120 §8.3.3.16).
+    /// Creates the failure for a domain that has no XMPP server (RFC 6120 §8.3.3.16).
     pub(crate) fn not_found(reason: impl Into<String>) -> Self {
         Self {
             condition: Condition::RemoteServerNotFound,
@@ -24,7 +24,7 @@ impl Failure {
         }
     }
 
-    /// The server does not answer, or the two servers do not agree on a stream (RFC 6120 §8.3.3.17).
+    /// Creates the failure for an unresponsive server or a failed negotiation (RFC 6120 §8.3.3.17).
     pub(crate) fn unreachable(reason: impl Into<String>) -> Self {
         Self {
             condition: Condition::RemoteServerTimeout,
@@ -32,7 +32,7 @@ impl Failure {
         }
     }
 
-    /// The settings do not allow the domain.
+    /// Creates the failure for a domain that local policy does not allow.
     pub(crate) fn not_allowed() -> Self {
         Self {
             condition: Condition::NotAllowed,
@@ -40,11 +40,11 @@ impl Failure {
         }
     }
 
-    /// The server has ended the stream with this error.
+    /// Converts a stream error received from the remote server.
     pub(crate) fn refused(error: &StreamError) -> Self {
         let text = error.text.as_deref().map(|text| format!(": {text}"));
         let reason = format!(
-            "it ended the stream with {}{}",
+            "the remote server closed the stream with {}{}",
             error.condition.as_str(),
             text.unwrap_or_default()
         );
@@ -54,17 +54,18 @@ impl Failure {
         }
     }
 
-    /// Whether the other server has caused the failure, so that another attempt would probably fail, too.
+    /// Returns whether the remote server caused the failure, in which case an immediate retry would probably fail as
+    /// well.
     pub(crate) fn is_remote(&self) -> bool {
         self.condition != Condition::NotAllowed
     }
 
-    /// Error for the senders of waiting stanzas. The details may name addresses that are not public.
+    /// Returns the error used to bounce queued stanzas. It omits the details, which may reveal private IP addresses.
     pub(crate) fn error(&self) -> StanzaError {
         let text = match self.condition {
             Condition::NotAllowed => NOT_ALLOWED,
-            Condition::RemoteServerNotFound => "there is no server for this domain",
-            _ => "the server of this domain cannot be reached",
+            Condition::RemoteServerNotFound => "no server found for this domain",
+            _ => "the server for this domain is unreachable",
         };
         StanzaError::with_text(self.condition, text)
     }

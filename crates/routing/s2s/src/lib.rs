@@ -1,21 +1,16 @@
-//! Streams with other servers (RFC 6120), so that users of different servers can talk to each other.
+//! Federation: server-to-server (s2s) streams (RFC 6120).
 //!
-//! | topic | module |
-//! |---|---|
-//! | stanzas for other servers, from the router | `service` |
-//! | one queue and one task for each pair of domains; limits on their number | `links` |
-//! | stanzas of chat rooms that wait for a server that cannot be reached | `links/outage` |
-//! | shares of accounts and of remote domains in the links and their memory | `shares` |
-//! | addresses of a server, and connections to them | `dns`, `dialer` |
-//! | streams to other servers | `outgoing/` |
-//! | streams from other servers | `incoming/` |
-//! | verification of dialback keys (XEP-0220), and their secret | `verification`, `secret` |
-//! | limits for peers that have proved no domain | `sources` |
-//! | list of connections, and a test of them, for operators | `report`, `connection_test` |
-//! | rules and limits; reasons of failures | `settings`, `failure` |
+//! Each stream carries stanzas in one direction only. Every cluster node opens its own streams, so outgoing stanzas
+//! never take a detour through another node. All nodes share the dialback secret, so any of them can verify a key.
 //!
-//! Each stream carries stanzas in one direction only. Every node of a cluster has its own streams, so that no stanza
-//! needs another node on its way. Any node can confirm a dialback key, because all have the same secret.
+//! - `service`: receives stanzas for remote domains from the router
+//! - `links`: one queue and task per domain pair, with retries for room stanzas during outages
+//! - `quotas`: link and memory quotas per account and remote domain
+//! - `dns`, `dialer`: resolving and connecting to remote servers
+//! - `outgoing`, `incoming`: the streams in each direction
+//! - `verification`, `secret`: Server Dialback (XEP-0220)
+//! - `sources`: per-IP limits for unauthenticated connections
+//! - `report`, `connection_test`: diagnostics for administrators
 
 mod connection_test;
 mod dialer;
@@ -73,20 +68,20 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &links::QUEUE,
 ];
 
-/// XEPs about streams between servers.
+/// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[Xep(178, "1.2"), Xep(185, "1.0"), Xep(220, "1.1.1"), Xep(368, "1.1.0")];
 
-/// Proof of a server's domain.
+/// The method by which a server authenticated its domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
-    /// A certificate (XEP-0178).
+    /// SASL EXTERNAL with a TLS certificate (XEP-0178).
     Certificate,
-    /// A key that the server at the address of the domain has confirmed (XEP-0220).
+    /// A dialback key verified by the domain's authoritative server (XEP-0220).
     Dialback,
 }
 
 impl Proof {
-    /// Name for logs and metrics.
+    /// Returns the label used in logs and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -96,24 +91,24 @@ impl Proof {
     }
 }
 
-/// TLS in both directions. Clones share the trusted authorities.
+/// TLS configuration for both directions. Clones share the trusted CAs.
 #[derive(Clone)]
 pub struct Tls {
-    /// For streams of other servers.
+    /// Used for incoming streams.
     pub server: TlsServer,
-    /// For streams to other servers. It must report invalid certificates.
+    /// Used for outgoing streams. Must be configured to report invalid certificates rather than reject them.
     pub client: TlsClient,
 }
 
 impl Tls {
-    /// Replaces the trusted authorities.
+    /// Replaces the trusted CAs in both directions.
     pub fn set_trust_anchors(&self, anchors: &TrustAnchors) {
         self.server.set_trust_anchors(anchors.clone());
         self.client.set_trust_anchors(anchors.clone());
     }
 }
 
-/// Talks to other servers.
+/// The federation service, which owns this node's s2s streams.
 pub struct Server {
     router: Arc<Router>,
     tls: Tls,
@@ -130,10 +125,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates the service, and has the router send it the stanzas for all foreign domains.
+    /// Creates the service and registers it with the router as the handler for all remote domains.
     ///
     /// # Panics
-    /// If the router has such a service already.
+    ///
+    /// Panics if the router already has a federation service.
     pub fn new(
         router: &Arc<Router>,
         tls: Tls,
@@ -162,21 +158,21 @@ impl Server {
         server
     }
 
-    /// Accepts streams of other servers until this one stops. `is_direct_tls`: they begin with the TLS handshake
-    /// (XEP-0368).
+    /// Accepts incoming streams until the server stops. If `is_direct_tls` is set, connections start with the TLS
+    /// handshake (XEP-0368).
     pub async fn serve(self: &Arc<Self>, listener: Listener, is_direct_tls: bool) {
         let server = self.clone();
         let accept = move |accepted| {
             let Accepted {
                 socket, peer, permit, ..
             } = accepted;
-            // A connection that has ended already is noticed when it is read.
+            // If the connection is already dead, the first read will report it.
             let _ = dialer::detect_dead_peer(&socket);
             if !server.settings.load().is_enabled {
                 return;
             }
             let Some(budget) = StreamBudget::admit(&server, peer.ip()) else {
-                tracing::debug!(target: "s2s", address = %peer, "refused a connection: too many have proved no domain");
+                tracing::debug!(target: "s2s", address = %peer, "connection rejected: too many unauthenticated streams");
                 return;
             };
             let connection = SocketConnection::new(Io::from(socket), ns::SERVER, Limits::before_authentication());
@@ -189,22 +185,21 @@ impl Server {
         listener.serve(self.stopping.clone(), accept).await;
     }
 
-    /// Closes all streams. Waiting stanzas are sent before, as far as that is possible within the time limit.
+    /// Closes all streams, allowing up to `limit` for queued stanzas to be sent first.
     pub async fn stop(&self, limit: Duration) {
         self.stopping.cancel();
         self.tasks.close();
         if timeout(limit, self.tasks.wait()).await.is_err() {
             let streams = self.tasks.len();
-            tracing::warn!(target: "s2s", streams, "some connections with other servers did not close in time");
+            tracing::warn!(target: "s2s", streams, "timed out waiting for s2s streams to close");
         }
     }
 
-    /// Whether this server talks to the servers of a domain.
+    /// Returns whether both the settings and the blocklist permit federation with `domain`.
     fn allows(&self, domain: &str) -> bool {
         self.settings.load().allows(domain) && !self.router.blocklist().refuses_domain(domain)
     }
 
-    /// Current time.
     fn now(&self) -> Timestamp {
         self.router.storage().now()
     }

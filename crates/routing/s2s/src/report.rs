@@ -1,4 +1,5 @@
-//! Connections with other servers, for operators. Every node has its own, and tells the others when they ask.
+//! Lets administrators list and close s2s connections. Each node has its own connections, so these operations query the
+//! whole cluster.
 
 use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -7,76 +8,76 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DomainName, Proof, Server};
 
-/// Timeout for the answer of another node.
+/// Timeout for requests to peers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections that a node lists.
 const LISTED_MAX: usize = 1000;
 
-/// Connection with another server.
+/// A snapshot of one s2s connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteConnection {
-    /// Node that has the connection.
+    /// ID of the node that owns the connection.
     pub node: u64,
-    /// Domain of the other server.
+    /// The remote domain.
     pub remote: String,
-    /// Domain of this server; `None`: all of its domains.
+    /// The local domain, or `None` if the connection covers all of them.
     pub local: Option<String>,
-    /// Direction of its stanzas.
+    /// The direction in which stanzas flow.
     pub direction: Direction,
-    /// State of the connection.
+    /// Always `Open` for incoming connections.
     pub state: ConnectionState,
-    /// Address of the other server, if the stream is open.
+    /// The remote socket address, if the stream is open.
     pub address: Option<SocketAddr>,
-    /// Whether it is encrypted.
+    /// Whether the stream uses TLS.
     pub is_encrypted: bool,
-    /// Proof of the sender's domain.
+    /// The method by which the sending domain authenticated, if the stream is open.
     pub proof: Option<Proof>,
-    /// Time at which the stream was opened; `None`: there is none.
+    /// When the stream was opened, or `None` if it is not open.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
     pub since: Option<Timestamp>,
-    /// Number of stanzas that wait.
+    /// Number of queued stanzas.
     pub waiting: usize,
-    /// Reason of the last failure, if the last attempt to connect has failed.
+    /// The error from the last connection attempt, if it failed.
     pub failure: Option<String>,
 }
 
-/// Direction of the stanzas on a stream.
+/// The direction in which a stream carries stanzas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Direction {
-    /// To the other server.
+    /// To the remote server.
     Outgoing,
-    /// From the other server.
+    /// From the remote server.
     Incoming,
 }
 
-/// State of a connection.
+/// The lifecycle state of an s2s connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConnectionState {
     /// The stream is open.
     Open,
-    /// It is being opened.
+    /// A connection attempt is in progress.
     Connecting,
     /// There is no stream. The next stanza opens one.
     Closed,
 }
 
-/// Connections of all nodes.
+/// The s2s connections across the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RemoteConnections {
-    /// The connections, sorted by the other server's domain. Each node lists at most 1,000.
+    /// Sorted by remote domain. Each node reports at most 1,000.
     pub connections: Vec<RemoteConnection>,
     /// IDs of the nodes that did not respond.
     pub unreachable_nodes: Vec<u64>,
 }
 
-/// Streams of one node, in numbers.
+/// Federation statistics for one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamCounts {
-    /// Streams from other servers.
+    /// Number of open incoming streams.
     pub incoming: usize,
-    /// Open streams to other servers.
+    /// Number of open outgoing streams.
     pub outgoing: usize,
-    /// Stanzas that wait for other servers.
+    /// Number of stanzas queued for remote servers.
     pub waiting: usize,
 }
 
@@ -89,12 +90,12 @@ base::rpc::requests! {
 #[derive(Serialize, Deserialize)]
 struct ListConnections;
 
-/// Asks a node to close its connections with a domain and its subdomains. It returns their number.
+/// Asks a node to close its connections with a domain and its subdomains, and to return how many it closed.
 #[derive(Serialize, Deserialize)]
 struct CloseConnections(String);
 
 impl Server {
-    /// Lists the connections of all nodes.
+    /// Lists the connections on all nodes.
     pub async fn connections(self: &Arc<Self>) -> RemoteConnections {
         let (answers, unreachable_nodes) = self.router.context().gather(&ListConnections, ANSWER_TIMEOUT).await;
         let mut connections = self.own_connections();
@@ -109,7 +110,7 @@ impl Server {
         }
     }
 
-    /// Counts the streams of this node.
+    /// Returns the stream and queue counts for this node.
     #[must_use]
     pub fn stream_counts(&self) -> StreamCounts {
         let links = self.links.all();
@@ -120,7 +121,7 @@ impl Server {
         }
     }
 
-    /// Closes the connections with a domain and its subdomains, on all nodes. Returns their number.
+    /// Closes all connections with a domain and its subdomains across the cluster, and returns how many were closed.
     pub async fn close_connections(self: &Arc<Self>, domain: &DomainName) -> usize {
         let request = CloseConnections(domain.to_string());
         let answers = self.router.context().call_others(&request, ANSWER_TIMEOUT).await;
@@ -158,7 +159,7 @@ impl Server {
                 failure: report.failure,
             }
         });
-        // A link that is not in use, and had no failure, is of no interest.
+        // Omit idle links unless they have a failure to report.
         let outgoing = outgoing.filter(|it| it.state != ConnectionState::Closed || it.failure.is_some());
         let incoming = self.peers.report().into_iter().flat_map(|peer| {
             let (address, is_encrypted, since) = (peer.address, peer.is_encrypted, peer.since);

@@ -1,24 +1,29 @@
-//! The secret of dialback keys (XEP-0185). Anybody who has it can speak for this server's domains, so it is not in the
-//! database.
+//! Dialback key generation and validation (XEP-0185).
+//!
+//! Anyone who knows the secret can impersonate this server's domains, so it is not stored in the database.
 
 use protocol::xep::dialback::{self, Domains};
 use router::BoxFuture;
 
 use crate::Server;
 
-/// Returns the secret of dialback keys, or `None` if this node does not have it now. It is the same on all nodes.
-/// The secret can change, so it is requested for every key, also on behalf of unauthenticated peers: keep this cheap.
+/// Returns the cluster-wide dialback secret, or `None` if it is currently unavailable on this node.
+///
+/// The secret can change, so this is called for every key, including on behalf of unauthenticated servers. It must be
+/// cheap.
 pub type SecretSource = Box<dyn Fn() -> BoxFuture<Option<[u8; 32]>> + Send + Sync>;
 
 impl Server {
-    /// Makes the key that proves `local` to `remote` on a stream; `None` without a secret.
+    /// Generates the key that authenticates `local` to `remote` on a stream. Returns `None` if the secret is
+    /// unavailable.
     pub(crate) async fn dialback_key(&self, remote: &str, local: &str, stream: &str) -> Option<String> {
         let secret = (self.secret)().await?;
         Some(dialback::key(&secret, remote, local, stream))
     }
 
-    /// Whether a node of this server has made a key. `domains`: from the server that asks, to the one of this server.
-    /// `None` if this node cannot tell, because it does not have the secret.
+    /// Returns whether any node in this cluster generated `key`, or `None` if the secret is unavailable.
+    ///
+    /// `domains.from` is the server requesting verification, and `domains.to` is our domain.
     pub(crate) async fn check_key(&self, key: &str, domains: &Domains, stream: &str) -> Option<bool> {
         let secret = (self.secret)().await?;
         Some(dialback::is_key(key, &secret, &domains.from, &domains.to, stream))

@@ -1,4 +1,4 @@
-//! The service for all domains that this server does not have: their stanzas go to other servers.
+//! The router service that forwards stanzas for all non-local domains to their remote servers.
 
 use std::sync::{Arc, Weak};
 
@@ -15,19 +15,19 @@ use crate::{
     shares::Party,
 };
 
-/// Name of the service among all that talk to other nodes.
+/// Identifies this service in messages between nodes.
 const NAME: &str = "s2s";
 
-/// Message to the same service of another node.
+/// A message to the s2s service on a peer.
 #[derive(Serialize, Deserialize)]
 enum Message<'a> {
-    /// The server of this domain has connected, so it may be reachable again.
+    /// This domain's server has just connected to us, so it may be reachable again.
     Retry(&'a str),
 }
 
 base::rpc::message!(NAME, Message<'_>);
 
-/// Receives the stanzas for other servers. The router has it as long as it runs.
+/// The router's entry point for outgoing stanzas. It stays registered for the router's lifetime.
 pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 
 #[async_trait]
@@ -36,7 +36,7 @@ impl Service for RemoteService {
         let is_of_guest = cx.is_caused_by_guest(flow).await;
         let sent = match self.0.upgrade() {
             Some(server) if is_of_guest && !server.settings.load().allows_guests => {
-                let text = "guests cannot write to other servers; log in with an account";
+                let text = "guests cannot send messages to other servers; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
             Some(server) => server.send(&flow.stanza, flow.initiator()),
@@ -81,17 +81,18 @@ impl Service for RemoteService {
 }
 
 impl Server {
-    /// Ends the pause of the links to a domain on all nodes, because its server is back.
+    /// Retries the links to `remote` immediately on all nodes, because its server is back online.
     pub(crate) fn retry_everywhere(&self, remote: &str) {
         self.links.retry(remote);
         for node in self.router.context().nodes() {
-            // A node that does not get it tries again after its pause.
+            // A node that misses this message still retries after its backoff.
             let _ = self.router.forwarder().send_to_service(node, &Message::Retry(remote));
         }
     }
 
-    /// Sends a stanza to the server of its recipient. If that fails later, the sender gets an error then.
-    /// `initiator`: see [`Flow::initiator`].
+    /// Queues a stanza for the recipient's server. Later failures are bounced to the sender asynchronously.
+    ///
+    /// See [`Flow::initiator`] for the meaning of `initiator`.
     fn send(self: &Arc<Self>, stanza: &Stanza, initiator: Option<&Jid>) -> Result<(), StanzaError> {
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
             return Ok(());
@@ -104,10 +105,11 @@ impl Server {
             return Err(Failure::not_allowed().error());
         }
         if !self.router.services().is_local(from.domain()) {
-            // It would not be accepted there. Nobody may send stanzas by way of this server.
-            tracing::debug!(target: "s2s", from = from.domain(), "dropped a stanza of a foreign domain");
+            // Never act as a relay. The remote server would reject the stanza anyway.
+            tracing::debug!(target: "s2s", from = from.domain(), "dropped stanza from non-local domain");
             return Ok(());
         }
+
         let pair = Pair::of(from, to);
         base::metrics::S2S_STANZAS_SENT.increment();
         self.router
@@ -128,7 +130,7 @@ impl Server {
             pushed => pushed,
         };
         let started = pushed.map_err(|refusal| {
-            // A domain is not to blame for presence and messages that wait because its server is slow.
+            // Do not penalize a domain for presence and messages that pile up because its server is slow.
             if let Some(limit) = refusal.limit
                 && (initiator.is_some() || matches!(stanza.kind, Kind::Iq(_)))
             {
@@ -142,7 +144,7 @@ impl Server {
         Ok(())
     }
 
-    /// A room's own stanza was refused. In an outage, others give way to it, and `push` tries again.
+    /// Handles a rejected room stanza. During an outage, evicts less important stanzas and retries `push`.
     fn make_space(
         &self,
         pair: &Pair,
@@ -150,7 +152,8 @@ impl Server {
         refusal: Refusal,
         push: impl Fn() -> Result<Option<Arc<Link>>, Refusal>,
     ) -> Result<Option<Arc<Link>>, Refusal> {
-        // Otherwise one user's private messages could remove all occupants of a domain.
+        // Evict user-initiated stanzas first, so that one user's private messages cannot get all of a domain's
+        // occupants removed.
         let initiated = self.links.take_initiated(pair);
         if !initiated.is_empty() {
             let (router, error) = (self.router.clone(), refusal.error.clone());
@@ -163,7 +166,8 @@ impl Server {
                 return Ok(started);
             }
         }
-        // The occupants have missed too much. Their rooms remove them, and there is space to tell them so.
+        // The occupants have fallen too far behind. Bouncing the backlog makes their rooms remove them, and frees space
+        // for the removal notices.
         let (mut returned, error) = self.links.take_overflow(pair).ok_or(refusal)?;
         let pushed = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
             push()
@@ -179,6 +183,6 @@ impl Server {
 }
 
 fn disabled() -> StanzaError {
-    let text = "this server does not talk to other servers";
+    let text = "federation is disabled on this server";
     StanzaError::with_text(Condition::RemoteServerNotFound, text)
 }

@@ -1,4 +1,4 @@
-//! Settings of connections with other servers.
+//! Properties for federation.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
@@ -10,133 +10,135 @@ use protocol::{Jid, stream::Limits};
 use stream::QueueLimits;
 use transport::Network;
 
-/// Bytes to read past when a stanza is too large. Its sender gets an error, and the stream continues.
+/// Maximum number of bytes to skip in an oversized stanza. The sender receives an error, and the stream stays open.
 const SKIPPED_BYTES: usize = 16 << 20;
 
-/// Settings that may change at any time. They apply to new streams; the rules for domains apply at once.
+/// Settings that can change at runtime. Domain policy takes effect immediately, and everything else applies to new
+/// streams.
 pub type LiveSettings = base::settings::Live<Settings>;
 
-/// Rules and limits of connections with other servers.
+/// Policies and limits for s2s connections.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a property")]
 #[effects(none)]
 pub struct Settings {
-    /// The servers of other domains must also be able to connect to this server: see s2s.listen in the configuration
-    /// file.
-    #[property("s2s.enabled", "Users can talk to people at other domains")]
+    /// Lets users communicate with other XMPP servers. Remote servers must also be able to connect to this one: see
+    /// s2s.listen in the configuration file.
+    #[property("s2s.enabled", "Enable federation")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
-    /// Users can talk only to these domains and their subdomains. Empty: all domains are allowed.
-    #[property("s2s.allowed", "Only these domains", list = router::DOMAINS)]
+    /// Restricts federation to these domains and their subdomains. If empty, all domains are allowed.
+    #[property("s2s.allowed", "Federation allowlist", list = router::DOMAINS)]
     #[effects(none)]
     pub allowed: Vec<DomainName>,
-    /// Servers of other domains that do not use TLS are refused.
-    #[property("s2s.tls_required", "Require encryption with other domains")]
+    /// Rejects remote servers that do not use TLS.
+    #[property("s2s.tls_required", "Require TLS for federation")]
     #[effects(RevealsContent, LastingAccess)]
     #[default(true)]
     pub is_tls_required: bool,
-    /// Without a valid certificate, only DNS proves the other server's identity, and an attacker on the network could
-    /// read all messages.
-    #[property("s2s.certificates_required", "Require valid certificates from other domains")]
+    /// Without a valid certificate, a remote server is identified only through DNS, and a man-in-the-middle attacker
+    /// could read all messages.
+    #[property("s2s.certificates_required", "Require valid certificates from remote servers")]
     #[effects(RevealsContent, LastingAccess)]
     #[default(true)]
     pub needs_certificates: bool,
-    /// The exception also applies to their subdomains.
-    #[property("s2s.certificate_exceptions", "Domains that need no valid certificate", list = router::DOMAINS)]
+    /// These domains and their subdomains may federate without a valid certificate.
+    #[property("s2s.certificate_exceptions", "Domains exempt from certificate validation", list = router::DOMAINS)]
     #[effects(RevealsContent, LastingAccess)]
     pub certificate_exceptions: Vec<DomainName>,
-    /// Fixed server addresses for other domains, for example for a server in the same building. A domain can have
-    /// several addresses.
-    #[property("s2s.routes", "Addresses that are not looked up in DNS", list = ROUTES)]
+    /// Overrides DNS for specific remote domains, for example to reach a server on the local network. A domain can have
+    /// several routes.
+    #[property("s2s.routes", "Static routes", list = ROUTES)]
     #[effects(RevealsContent, LastingAccess, Outbound)]
     pub routes: Vec<Route>,
-    /// The DNS records of other domains may point to these networks. Empty: this server connects only to public
-    /// addresses of other machines and to the addresses in s2s.routes.
-    #[property("s2s.private_networks", "Private networks with servers of other domains", list = Network::CHECK)]
+    /// Remote domains may resolve to IP addresses in these networks. If empty, this server connects only to public IP
+    /// addresses of other machines and to the targets in s2s.routes.
+    #[property("s2s.private_networks", "Private networks allowed for federation", list = Network::CHECK)]
     #[effects(LastingAccess, Outbound)]
     pub private_networks: Vec<Network>,
-    /// If on, anyone can send spam in this server's name.
-    #[property("s2s.guests_allowed", "Guests can write to other domains")]
+    /// If enabled, anyone can send spam from this server's domains.
+    #[property("s2s.guests_allowed", "Allow guests to contact remote servers")]
     #[effects(none)]
     pub allows_guests: bool,
-    /// If the connection is not open within this time, messages are returned to their senders.
-    #[property("s2s.timeout_secs", "Timeout for connecting to another domain", range = 1..=300)]
+    /// If a connection is not established within this time, queued messages are bounced to their senders.
+    #[property("s2s.timeout_secs", "Federation connection timeout", range = 1..=300)]
     #[default(30)]
     pub timeout_secs: u64,
-    /// Starts when a connection attempt fails. During this time, messages to that domain are returned immediately.
-    #[property("s2s.retry_secs", "Time until the next attempt to connect", range = 0..=3600)]
+    /// How long to wait after a failed connection attempt. During this time, messages to that domain are bounced
+    /// immediately.
+    #[property("s2s.retry_secs", "Reconnection delay", range = 0..=3600)]
     #[default(10)]
     pub retry_secs: u64,
-    /// Applies to connections to other domains.
-    #[property("s2s.idle_secs", "Unused connections are closed after", range = 10..=DAY)]
+    /// Outgoing connections to remote servers are closed after being idle for this long.
+    #[property("s2s.idle_secs", "Federation idle timeout", range = 10..=DAY)]
     #[default(1800)]
     pub idle_secs: u64,
-    /// Limits for the stanzas that wait for one stream.
+    /// Limits for each outgoing stream's queue.
     #[property(
-        "s2s.max_queued", "Maximum number of waiting stanzas", part = stanzas, range = 1..=100_000,
-        description = "Applies to each connection to another domain."
+        "s2s.max_queued", "Maximum number of queued stanzas", part = stanzas, range = 1..=100_000,
+        description = "Applies to each connection to a remote server."
     )]
     #[property(
-        "s2s.max_queued_bytes", "Maximum size of waiting stanzas", part = bytes, range = 65_536..=1_073_741_824,
-        description = "In bytes, for each connection to another domain."
+        "s2s.max_queued_bytes", "Maximum size of queued stanzas", part = bytes, range = 65_536..=1_073_741_824,
+        description = "In bytes, for each connection to a remote server."
     )]
     #[default(QueueLimits { stanzas: 10_000, bytes: 8 << 20 })]
     pub queue: QueueLimits,
-    /// Total bytes that one user can have waiting to be sent to other domains. Room invitations count too.
+    /// Total bytes that one user can have queued for remote servers, including room invitations.
     #[property(
-        "s2s.user_max_queued_bytes", "Maximum size of waiting stanzas per user", range = 1_048_576..=33_554_432
+        "s2s.user_max_queued_bytes", "Maximum size of queued stanzas per user", range = 1_048_576..=33_554_432
     )]
     #[default(4 << 20)]
     pub account_bytes: usize,
-    /// Counts the connections to other domains that a user starts. Near this limit, the user's least used connection is
-    /// closed. If none can be closed, messages to additional domains are refused.
+    /// Limits the outgoing connections that one user can initiate. Near the limit, the user's least recently used
+    /// connection is closed. If none can be closed, messages to additional domains are rejected.
     #[property("s2s.user_max_connections", "Maximum connections per user", range = 6..=5_000)]
     #[default(200)]
     pub account_links: usize,
-    /// In bytes. This limit is announced to other servers (XEP-0478).
-    #[property("s2s.stanza_bytes", "Maximum size of a stanza from another domain", range = 10_000..=10_485_760)]
+    /// In bytes. This limit is advertised to remote servers (XEP-0478).
+    #[property("s2s.stanza_bytes", "Maximum stanza size from remote servers", range = 10_000..=10_485_760)]
     #[default(Limits::server().stanza_bytes)]
     pub stanza_bytes: usize,
-    /// Bytes per second accepted from one domain and its subdomains, on all of their streams.
+    /// Inbound rate limit shared by all streams from a domain and its subdomains.
     #[property(
-        "s2s.bytes_per_second", "Maximum data rate from another domain", part = amount, range = 0..=1_073_741_824,
-        description = "Bytes per second that a domain and its subdomains may send over all their connections. \
-             Additional data is delayed. 0 means no limit."
+        "s2s.bytes_per_second", "Maximum data rate per remote domain", part = amount, range = 0..=1_073_741_824,
+        description = "Bytes per second that a domain and its subdomains may send over all their connections. Faster senders \
+             are throttled. 0 means no limit."
     )]
     #[property(
-        "s2s.burst_bytes", "Maximum data burst from another domain", part = burst, range = 0..=1_073_741_824,
-        description = "Bytes that the server of another domain may send at once after an idle period."
+        "s2s.burst_bytes", "Maximum burst per remote domain", part = burst, range = 0..=1_073_741_824,
+        description = "Bytes that a remote domain may send in a single burst after an idle period."
     )]
     #[default(Rate::per_second(2 << 20, 16 << 20))]
     pub rate: Rate,
-    /// Networks without limits by address. Default none.
+    /// Networks that are exempt from per-IP limits. Empty by default.
     pub trusted_networks: Vec<Network>,
 }
 
 impl Settings {
-    /// The same settings, in a form that can change.
+    /// Wraps the settings in a shared handle that can be updated at runtime.
     #[must_use]
     pub fn live(self) -> LiveSettings {
         LiveSettings::new(arc_swap::ArcSwap::from_pointee(self))
     }
 
-    /// Whether the settings allow streams with a domain. The block list may still refuse them.
+    /// Returns whether the settings allow federation with `domain`. The blocklist may still deny it.
     pub(crate) fn allows(&self, domain: &str) -> bool {
         self.is_enabled && (self.allowed.is_empty() || self.allowed.iter().any(|name| name.covers(domain)))
     }
 
-    /// Whether an address is exempt from the limits by address.
+    /// Returns whether `address` is exempt from per-IP limits.
     pub(crate) fn is_trusted(&self, address: IpAddr) -> bool {
         self.trusted_networks.iter().any(|network| network.contains(address))
     }
 
-    /// Whether the server of a domain needs a valid certificate.
+    /// Returns whether `domain` must present a valid certificate.
     pub(crate) fn needs_certificate(&self, domain: &str) -> bool {
         self.needs_certificates && !self.certificate_exceptions.iter().any(|name| name.covers(domain))
     }
 
-    /// Limits of the parser for a server that has proved its domain.
+    /// Returns the parser limits for authenticated servers.
     pub(crate) fn limits(&self) -> Limits {
         Limits {
             stanza_bytes: self.stanza_bytes,
@@ -146,17 +148,17 @@ impl Settings {
     }
 }
 
-/// A normalised domain in a setting.
+/// A normalized domain name in a property value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainName(String);
 
-/// The text is not a domain.
+/// Error parsing a `DomainName`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a domain")]
+#[error("invalid domain")]
 pub struct NoDomain;
 
 impl DomainName {
-    /// Whether this is the domain, or one above it.
+    /// Returns whether `domain` is this domain or one of its subdomains.
     pub(crate) fn covers(&self, domain: &str) -> bool {
         domain
             .strip_suffix(self.0.as_str())
@@ -179,24 +181,24 @@ impl fmt::Display for DomainName {
     }
 }
 
-/// Address of the server of a domain, for streams with STARTTLS: `example.org=192.0.2.7:5269`.
+/// A static STARTTLS route to a remote domain, written as `example.org=192.0.2.7:5269`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
-    /// The domain, without its subdomains.
+    /// The remote domain. Subdomains do not match.
     pub domain: DomainName,
-    /// IP address or host name.
+    /// IP address or hostname.
     pub host: String,
-    /// Port.
+    /// A nonzero TCP port.
     pub port: u16,
 }
 
-/// The text is not a route.
+/// Error parsing a `Route`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a route; write example.org=192.0.2.7:5269")]
+#[error("invalid route; expected a value such as example.org=192.0.2.7:5269")]
 pub struct NoRoute;
 
 impl Route {
-    /// Whether the route leads to the server of this domain.
+    /// Returns whether this route applies to `domain`.
     pub(crate) fn is_for(&self, domain: &str) -> bool {
         self.domain.0 == domain
     }
@@ -236,7 +238,7 @@ impl fmt::Display for Route {
 }
 
 const ROUTES: Check = Check {
-    allowed: StaticText("domains with an address, such as \"example.org=192.0.2.7:5269\""),
+    allowed: StaticText("domains with a hostname or IP address and a port, such as \"example.org=192.0.2.7:5269\""),
     is_allowed: |text| text.parse::<Route>().is_ok(),
 };
 

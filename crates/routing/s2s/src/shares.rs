@@ -1,8 +1,8 @@
-//! Shares of the outgoing links, and of the memory for their stanzas.
+//! Quotas on outgoing links and on the memory used by their stanzas.
 //!
-//! A stanza counts for the party that has caused it. That is its [initiator](router::Flow::initiator), if it has one.
-//! Otherwise its recipient has asked for it, as for an answer or the messages of a room. Local accounts and remote domains
-//! have separate budgets, so other servers cannot keep local users from writing.
+//! Each stanza is charged to the party that caused it: its [initiator](router::Flow::initiator) if it has one, and
+//! otherwise its recipient, who solicited it by sending a request or joining a room, for example. Local accounts and
+//! remote domains have separate budgets, so remote servers cannot starve local users.
 
 use base::limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
@@ -10,44 +10,45 @@ use router::{Router, Trust};
 
 use crate::Settings;
 
-/// Maximum number of pairs in memory. Users could name any number of domains, and each open stream takes 16 KB.
+/// Maximum number of links in memory. Users can address any number of domains, and each open stream uses 16 KB.
 pub(crate) const LINKS_MAX: usize = 5_000;
-/// Links among them that remote domains may cause: all together, and one.
+/// Maximum number of links caused by remote domains, in total and per domain.
 const REMOTE_LINKS_MAX: usize = 2_000;
 pub(crate) const DOMAIN_LINKS_MAX: usize = 100;
-/// Memory for the stanzas of all accounts, and for those of all remote domains, in bytes. It grows with large shares.
+/// Size of each memory pool, one for accounts and one for remote domains. It scales up if large quotas are configured.
 const TOTAL_BYTES: usize = 32 << 20;
-/// One party may have this part of the memory that the others leave: a quarter. So the largest are refused first.
+/// A party may use a quarter of the memory that other parties leave free, so the heaviest users are rejected first.
 const FREE_DIVISOR: usize = 4;
-/// Memory that every party may have, in bytes. Short messages can be sent while others use all memory.
+/// Memory guaranteed to every party, so that short messages get through even when the pool is exhausted.
 const PARTY_BYTES_MIN: usize = 16 << 10;
-/// Maximum size of a short stanza, in bytes.
+/// Size up to which a stanza counts as short.
 const SHORT_BYTES: usize = 4 << 10;
-/// Reserve of each share: a sixth. Only short stanzas use that of the memory. In that of the links, unused ones are closed.
+/// One sixth of each quota is held in reserve. The memory reserve is only for short stanzas, and dipping into the link
+/// reserve triggers eviction.
 const RESERVE_DIVISOR: usize = 6;
-/// Remote domains may use this part of the queue of a link: half.
+/// Remote domains may fill half of a link's queue.
 pub(crate) const QUEUE_DIVISOR: usize = 2;
 
-const LINKS_EXCESS: &str = "Near the limit, the least used connection is closed. At the limit, the stanza is refused.";
-const BYTES_EXCESS: &str = "The stanza is refused. Shares shrink when little memory is free.";
+const LINKS_EXCESS: &str = "Near the limit, the least recently used connection is closed. At the limit, the stanza is rejected.";
+const BYTES_EXCESS: &str = "The stanza is rejected. Quotas shrink when little memory is free.";
 
 pub(crate) const LINKS: Limit = Limit {
     name: "s2s_links",
-    subject: "Connections to other servers",
+    subject: "Outgoing s2s connections",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(LINKS_MAX))],
     excess: LINKS_EXCESS,
 };
 pub(crate) const ACCOUNT_LINKS: Limit = Limit {
     name: "s2s_account_links",
-    subject: "Connections to other servers that local users start",
+    subject: "Outgoing s2s connections initiated by local users",
     unit: Unit::Count,
     bounds: &[("account", Bound::Property("s2s.user_max_connections"))],
     excess: LINKS_EXCESS,
 };
 pub(crate) const DOMAIN_LINKS: Limit = Limit {
     name: "s2s_domain_links",
-    subject: "Connections to other servers that remote domains cause, as for answers and invitations",
+    subject: "Outgoing s2s connections caused by remote domains, such as for responses and invitations",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(REMOTE_LINKS_MAX)),
@@ -57,7 +58,7 @@ pub(crate) const DOMAIN_LINKS: Limit = Limit {
 };
 pub(crate) const ACCOUNT_BYTES: Limit = Limit {
     name: "s2s_account_bytes",
-    subject: "Stanzas of local users that wait for other servers",
+    subject: "Stanzas from local users queued for remote servers",
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(TOTAL_BYTES)),
@@ -67,7 +68,7 @@ pub(crate) const ACCOUNT_BYTES: Limit = Limit {
 };
 pub(crate) const DOMAIN_BYTES: Limit = Limit {
     name: "s2s_domain_bytes",
-    subject: "Stanzas that remote domains cause, and that wait for other servers",
+    subject: "Stanzas caused by remote domains and queued for remote servers",
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(TOTAL_BYTES)),
@@ -76,21 +77,21 @@ pub(crate) const DOMAIN_BYTES: Limit = Limit {
     excess: BYTES_EXCESS,
 };
 
-/// The party that a stanza counts for.
+/// The account or remote domain that a stanza is charged to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Party<'a> {
-    /// Its [origin](router::TrustPolicy::origin).
+    /// The [origin](router::TrustPolicy::origin) used as the quota key.
     pub(crate) origin: &'a str,
     pub(crate) is_remote: bool,
 }
 
-/// A link in the share of a party.
+/// One link charged to a party's quota.
 pub(crate) struct LinkPermit {
     permit: Permit<String>,
     is_remote: bool,
 }
 
-/// Budgets of local and of remote parties.
+/// Link and memory budgets for local accounts and remote domains.
 pub(crate) struct Shares {
     account_links: Budget<String>,
     domain_links: Budget<String>,
@@ -99,7 +100,7 @@ pub(crate) struct Shares {
 }
 
 impl<'a> Party<'a> {
-    /// The party of this initiator or recipient; `None` if it is at another server and trusted.
+    /// Returns the party to charge for `jid`, or `None` if it is a trusted remote entity.
     pub(crate) fn of(router: &Router, jid: &'a Jid) -> Option<Self> {
         let is_remote = !router.services().is_local(jid.domain());
         let is_exempt = is_remote && router.trust_policy().trust_of_server(jid) == Trust::Trusted;
@@ -131,7 +132,7 @@ impl Default for Shares {
 }
 
 impl Shares {
-    /// Takes one link. The error has the limit if the party's own share is full.
+    /// Charges one link to `party`. The error contains the limit only if the party's own quota is exhausted.
     pub(crate) fn take_link(
         &self,
         party: Party<'_>,
@@ -148,7 +149,7 @@ impl Shares {
         Ok(LinkPermit { permit, is_remote })
     }
 
-    /// Whether the party of this link is near its limit of links.
+    /// Returns whether the party that holds `link` is close to its link quota.
     pub(crate) fn is_party_near_limit(&self, link: &LinkPermit, settings: &Settings) -> bool {
         let (budget, max) = match link.is_remote {
             true => (&self.domain_links, DOMAIN_LINKS_MAX),
@@ -157,12 +158,12 @@ impl Shares {
         budget.used_by(link.permit.key()) > without_reserve(max)
     }
 
-    /// Whether all remote domains together are near their limit of links.
+    /// Returns whether remote domains are collectively close to their link quota.
     pub(crate) fn are_domains_near_limit(&self) -> bool {
         self.domain_links.used() > without_reserve(REMOTE_LINKS_MAX)
     }
 
-    /// Takes memory for a stanza. The error has the limit if the party's own share is full.
+    /// Charges `bytes` to `party`. The error contains the limit only if the party's own quota is exhausted.
     pub(crate) fn take_bytes(
         &self,
         party: Party<'_>,
@@ -197,7 +198,7 @@ fn without_reserve(share: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Takes as many stanzas of this size as the party may have.
+    /// Reserves stanzas of size `bytes` until the party's quota is exhausted.
     fn fill(shares: &Shares, origin: &str, is_remote: bool, bytes: usize) -> Vec<Permit<String>> {
         let (party, settings) = (Party { origin, is_remote }, Settings::default());
         std::iter::from_fn(|| shares.take_bytes(party, bytes, &settings).ok()).collect()

@@ -1,13 +1,13 @@
-//! Limits for peers that have proved no domain yet. Anybody can claim any domain, so they count by their addresses.
+//! Limits for unauthenticated remote servers. Anyone can claim any domain, so these are keyed by IP address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use base::limits::{Budget, Limit, Permit, UNLIMITED};
 use transport::client_network;
 
-/// A budget with a share for each address, and a larger one for each network.
+/// A budget with a quota per IP address and a larger one per network.
 ///
-/// An attacker often has a whole network. But honest servers may be in the same network, at the same provider.
+/// Attackers often control an entire network, but legitimate servers at the same hosting provider may share it.
 pub(crate) struct SourceBudget {
     addresses: Budget<IpAddr>,
     networks: Budget<IpAddr>,
@@ -17,7 +17,7 @@ pub(crate) struct SourceBudget {
 pub(crate) type SourcePermit = [Permit<IpAddr>; 2];
 
 impl SourceBudget {
-    /// `limits`: that of the addresses, and that of the networks and the total.
+    /// Creates a budget. `limits` holds the per-IP limit, followed by the limit covering networks and the total.
     pub(crate) fn new(limits: [&Limit; 2], address_max: usize, network_max: usize, total: usize) -> Self {
         Self {
             addresses: Budget::new(limits[0], UNLIMITED, address_max),
@@ -25,20 +25,20 @@ impl SourceBudget {
         }
     }
 
-    /// Takes one unit if it is free.
+    /// Acquires a permit if one is available.
     pub(crate) fn try_take(&self, source: IpAddr) -> Option<SourcePermit> {
         let of_address = self.addresses.try_take(client_network(source), 1).ok()?;
         Some([of_address, self.networks.try_take(network_of(source), 1).ok()?])
     }
 
-    /// Waits for one unit.
+    /// Waits for a permit.
     pub(crate) async fn take(&self, source: IpAddr) -> SourcePermit {
         let of_address = self.addresses.take(client_network(source), 1).await;
         [of_address, self.networks.take(network_of(source), 1).await]
     }
 }
 
-/// The /24 of an IPv4 address, or the /48 of an IPv6 address.
+/// Returns the enclosing /24 for IPv4, or /48 for IPv6.
 fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() & (u32::MAX << 8)).into(),

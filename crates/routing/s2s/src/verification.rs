@@ -1,10 +1,11 @@
-//! XEP-0220 §2.2: asks the server of a domain whether it has made a dialback key.
+//! Verifies dialback keys with the claimed domain's authoritative server (XEP-0220 §2.2).
 //!
-//! If certificates are required, that server needs a valid one. Then dialback proves as much as a certificate of the
-//! peer itself, which many servers cannot present: public authorities issue no certificates for clients any more.
+//! If certificates are required, the authoritative server must present a valid one, which makes dialback as strong as
+//! certificate authentication. Many servers depend on this, because public CAs no longer issue client certificates.
 //!
-//! A claim needs no proof, and makes this server connect to addresses that the claimed domain chooses. So checks are
-//! limited by their source, and a check that fails after DNS always takes the whole time limit.
+//! A dialback request is unauthenticated, yet makes us connect to IP addresses chosen by the claimed domain.
+//! Verifications are therefore limited by source. To prevent port scanning, one that fails after DNS resolution always
+//! takes the full timeout.
 
 use std::{future::pending, net::IpAddr, sync::Arc, time::Duration};
 
@@ -29,21 +30,22 @@ use crate::{
     sources::SourceBudget,
 };
 
-/// Maximum number of checks at the same time: in total, and for one network, address and stream.
+/// Maximum number of concurrent verifications: in total, and per network, IP address and stream.
 const CHECKS_MAX: usize = 500;
 const NETWORK_CHECKS_MAX: usize = 16;
 const ADDRESS_CHECKS_MAX: usize = 8;
 const STREAM_CHECKS_MAX: usize = 4;
-/// Maximum number of checks of one domain at the same time. The forgers of one network cannot use them up.
+/// Maximum number of concurrent verifications per claimed domain, high enough that spoofers on one network cannot
+/// exhaust it.
 const DOMAIN_CHECKS_MAX: usize = 4 * NETWORK_CHECKS_MAX;
-/// Claims of one address. It could close its streams to get around the other limits.
+/// Rate limit on dialback requests per IP address. Without it, closing streams would bypass the concurrency limits.
 const CLAIM_RATE: Rate = Rate::per_second(2, 300);
 
-const WAITS: &str = "The check waits, and fails if that takes long.";
+const WAITS: &str = "The verification waits, and fails if it times out.";
 
 pub(crate) const CHECKS: Limit = Limit {
     name: "s2s_dialback_checks",
-    subject: "Dialback checks at the same time",
+    subject: "Concurrent dialback verifications",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(CHECKS_MAX)),
@@ -53,45 +55,45 @@ pub(crate) const CHECKS: Limit = Limit {
 };
 pub(crate) const ADDRESS_CHECKS: Limit = Limit {
     name: "s2s_dialback_address_checks",
-    subject: "Dialback checks for one IP address at the same time",
+    subject: "Concurrent dialback verifications per IP address",
     unit: Unit::Count,
     bounds: &[("address", Bound::Fixed(ADDRESS_CHECKS_MAX))],
     excess: WAITS,
 };
 pub(crate) const STREAM_CHECKS: Limit = Limit {
     name: "s2s_dialback_stream_checks",
-    subject: "Dialback checks for one connection at the same time",
+    subject: "Concurrent dialback verifications per connection",
     unit: Unit::Count,
     bounds: &[("connection", Bound::Fixed(STREAM_CHECKS_MAX))],
     excess: WAITS,
 };
 pub(crate) const DOMAIN_CHECKS: Limit = Limit {
     name: "s2s_dialback_domain_checks",
-    subject: "Dialback checks of one domain at the same time, for addresses that its DNS records do not name",
+    subject: "Concurrent dialback verifications per domain, requested from IP addresses not in its DNS records",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Fixed(DOMAIN_CHECKS_MAX))],
-    excess: "The claim is refused.",
+    excess: "The dialback request is rejected.",
 };
 pub(crate) const CLAIMS: Limit = Limit {
     name: "s2s_dialback_claims",
-    subject: "Claims of domains by dialback",
+    subject: "Dialback requests",
     unit: Unit::Count,
     bounds: &[("address", Bound::Rate(CLAIM_RATE))],
-    excess: "The claim is refused.",
+    excess: "The dialback request is rejected.",
 };
 
-/// A domain that a server claims, with the key that should prove it.
+/// A remote server's claim to a domain, with the dialback key to verify.
 pub(crate) struct Assertion {
-    /// The claimed domain, and the one of this server that it was sent to.
+    /// The claimed domain (`from`) and the local domain that received the claim (`to`).
     pub(crate) domains: Domains,
-    /// Id of the stream with the claim.
+    /// ID of the stream on which the claim arrived.
     pub(crate) stream: String,
     pub(crate) key: String,
-    /// Address of the peer.
+    /// IP address of the claiming server.
     pub(crate) source: IpAddr,
 }
 
-/// Limits of the checks of this node.
+/// Verification limits shared by all streams on this node.
 pub(crate) struct CheckLimits {
     assertions: KeyedRate<IpAddr>,
     sources: SourceBudget,
@@ -109,12 +111,12 @@ impl Default for CheckLimits {
     }
 }
 
-/// Creates the budget of one stream.
+/// Creates the verification budget for one stream.
 pub(crate) fn stream_budget() -> Budget<()> {
     Budget::new(&STREAM_CHECKS, STREAM_CHECKS_MAX, UNLIMITED)
 }
 
-/// Checks a claim at the server of the claimed domain. `of_stream`: see [`stream_budget`].
+/// Verifies a claim with the authoritative server. The budget is the claiming stream's [`stream_budget`].
 pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, of_stream: &Budget<()>) -> Outcome {
     let (source, now) = (client_network(assertion.source), Instant::now().into_std());
     let settings = server.settings.load_full();
@@ -122,8 +124,9 @@ pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, of_stream
     if is_counted && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
         return too_many();
     }
+
     let limit = Duration::from_secs(settings.timeout_secs);
-    let mut failure = Failure::unreachable("it did not answer in time, or too many checks were waiting");
+    let mut failure = Failure::unreachable("timed out waiting for the authoritative server or for other verifications");
     let checking = async {
         let _of_stream = of_stream.take((), 1).await;
         let _of_source = match is_counted {
@@ -139,24 +142,28 @@ pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, of_stream
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 failure = error;
-                // A closed port must look like a filtered one, also by the time at which the next check begins.
+                // Hold the permits until the timeout, so that not even the start of the next verification distinguishes
+                // a closed port from a filtered one.
                 pending().await
             }
         }
     };
+
     let outcome = timeout(limit, checking).await.ok().flatten();
     outcome.unwrap_or_else(|| {
         tracing::info!(
             target: "s2s", local = assertion.domains.to, remote = assertion.domains.from, address = %assertion.source, %failure,
-            "could not check the domain of another server by dialback"
+            "dialback verification failed"
         );
-        let text = "the server of your domain did not confirm the key";
+        let text = "the authoritative server for your domain did not confirm the key";
         Outcome::Error(StanzaError::with_text(Condition::RemoteServerTimeout, text))
     })
 }
 
-/// Takes a check from the share of the claimed domain. A peer at one of the domain's own addresses needs none, so no
-/// number of forgers keeps it out.
+/// Acquires a permit from the claimed domain's quota.
+///
+/// Trusted domains and requests from the domain's own IP addresses are exempt, so spoofers cannot lock out the real
+/// server.
 fn take_for_domain(
     server: &Server,
     assertion: &Assertion,
@@ -172,7 +179,7 @@ fn take_for_domain(
 }
 
 fn too_many() -> Outcome {
-    let text = "there are too many claims of your address or of this domain; try again later";
+    let text = "too many dialback requests from your IP address or for this domain; try again later";
     Outcome::Error(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
 
@@ -186,6 +193,7 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
         id: assertion.stream.clone(),
         key: assertion.key.clone(),
     };
+
     let mut dialer = Dialer::new(addresses);
     let mut last = None;
     while let Some((address, socket)) = dialer.next().await {
@@ -203,7 +211,7 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
         loop {
             let Frame::Element(element) = next_frame(&mut *stream.connection).await? else {
                 return Err(Failure::unreachable(
-                    "it does not answer the verification of a dialback key",
+                    "unexpected response to the dialback verification request",
                 ));
             };
             if let Some(Dialback::VerifyAnswer { domains, id, outcome }) = Dialback::parse(&element)
@@ -215,5 +223,5 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
             }
         }
     }
-    Err(last.unwrap_or_else(|| Failure::unreachable(format!("it cannot be reached: {}", dialer.last_error()))))
+    Err(last.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
 }

@@ -1,4 +1,4 @@
-//! The interface between a stream and its connection. Framings differ, the stream above does not notice.
+//! The `Connection` trait, which hides a transport's framing from the XMPP stream above it.
 
 use std::{
     future::poll_fn,
@@ -16,28 +16,28 @@ use transport::Io;
 
 use crate::BoxFuture;
 
-/// Most bytes read and parsed in one turn of an open stream.
+/// Maximum number of bytes read and parsed per `poll_read` call.
 pub(crate) const SESSION_READ_BYTES: usize = 64 * 1024;
-/// Most parsed frames that wait for the session. A frame may take a hundred times the memory of its XML.
+/// Maximum number of buffered frames. A parsed frame can be a hundred times larger than its XML.
 pub(crate) const FRAMES_MAX: usize = 1000;
-/// With this many bytes waiting for the socket, nothing more is read or taken from the inbox.
+/// High-water mark for buffered output, at which the stream stops reading input and draining its inbox.
 pub(crate) const OUTPUT_BYTES_HIGH: usize = 64 * 1024;
-/// Timeout for the peer's closing tag, after this side has closed the stream (RFC 6120 §4.4).
+/// Time to wait for the peer's closing tag after sending ours (RFC 6120 §4.4).
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most bytes read and discarded while a stream closes.
+/// Maximum number of bytes read and discarded while closing a stream.
 pub(crate) const CLOSE_DRAIN_BYTES: usize = 256 * 1024;
 
-/// Reason why a connection cannot be read any further.
+/// A fatal error on a connection.
 #[derive(Debug)]
 pub enum ConnectionError {
     /// The peer or the network closed the connection.
     Lost(io::Error),
-    /// An error of the peer that ends the stream. The peer is still to receive it.
+    /// The peer caused a stream error, which has yet to be sent to it.
     Stream(StreamError),
 }
 
 impl ConnectionError {
-    /// Error for an element that is not allowed now.
+    /// Creates a `policy-violation` stream error, typically for an element that is not allowed in the current state.
     #[must_use]
     pub fn policy_violation(text: &'static str) -> Self {
         Self::Stream(StreamError::with_text(StreamCondition::PolicyViolation, text))
@@ -56,43 +56,43 @@ impl From<io::Error> for ConnectionError {
     }
 }
 
-/// A connection that carries one XMPP stream: frames in, stanzas and elements out, many of them in one write.
+/// A connection that carries one XMPP stream, parsing incoming frames and batching outgoing ones.
 ///
-/// It has two ways to read. During negotiation, [`Connection::poll_next_frame`] returns one frame at a time, because
-/// each may change the rules for the next. An open stream calls [`Connection::poll_read`], then
+/// There are two ways to read. During negotiation, [`Connection::poll_next_frame`] returns one frame at a time, because
+/// each may change how the next is parsed. An established stream calls [`Connection::poll_read`] and then
 /// [`Connection::next_parsed`] until it returns `None`.
 ///
-/// Functions named `write_…` only append to the output; [`Connection::poll_flush`] sends it. An idle connection holds
-/// no buffers.
+/// The `write_*` methods only append to the output buffer, which [`Connection::poll_flush`] sends. An idle connection
+/// holds no buffers.
 pub trait Connection: Send + 'static {
-    /// Expects a new stream header (RFC 6120 §4.3.3).
+    /// Resets the parser to expect a new stream header (RFC 6120 §4.3.3).
     fn restart(&mut self);
 
-    /// Changes the parser's limits, from the next element on.
+    /// Sets the parser limits, starting with the next element.
     fn set_limits(&mut self, limits: Limits);
 
-    /// Returns the next frame. Flushes the output when it has to wait.
+    /// Polls for the next frame, flushing the output if none is available yet.
     fn poll_next_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, ConnectionError>>;
 
-    /// Reads and parses everything that can be read now, up to a limit.
+    /// Reads and parses all available input, up to a limit.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Returns the next frame that was read already.
+    /// Returns the next buffered frame without performing I/O.
     fn next_parsed(&mut self) -> Option<Result<Frame, StreamError>>;
 
-    /// Ready when the peer has closed the connection. Meanwhile it reads ahead, up to a limit.
+    /// Polls for the peer closing the connection, buffering a limited amount of input in the meantime.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
-    /// Discards white space that was read beyond the last frame.
+    /// Discards buffered whitespace that follows the last frame.
     fn discard_white_space(&mut self);
 
-    /// Whether bytes were read beyond the last frame.
+    /// Returns whether any input is buffered beyond the last frame.
     fn has_unread(&self) -> bool;
 
-    /// Whether the peer has sent only a part of an element.
+    /// Returns whether an element has been only partially received.
     fn is_mid_element(&self) -> bool;
 
-    /// Time at which the peer last sent anything.
+    /// Returns the time at which data was last received.
     fn last_read(&self) -> Instant;
 
     /// Returns the number of bytes read since the last call.
@@ -113,63 +113,66 @@ pub trait Connection: Send + 'static {
     /// Appends a stanza.
     fn write_stanza(&mut self, stanza: &Stanza);
 
-    /// Appends one complete element, given as XML with its namespace.
+    /// Appends one complete, already serialized element, which must declare its namespace.
     fn write_xml(&mut self, element: &[u8]);
 
     /// Appends a stream error. [`Connection::close`] must follow.
     fn write_error(&mut self, error: &StreamError);
 
-    /// Size of the output that waits in this process, in bytes.
+    /// Returns the number of output bytes still buffered in this process.
     fn unsent_bytes(&self) -> usize;
 
-    /// Whether so much output is waiting that nothing should be added.
+    /// Returns whether the output buffer has reached its high-water mark, so that the caller should stop writing.
     fn is_congested(&self) -> bool {
         self.unsent_bytes() >= OUTPUT_BYTES_HIGH
     }
 
-    /// Sends the output. Ready when the kernel has all of it.
+    /// Flushes the output. Completes once the kernel has accepted all of it.
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Whether the peer has received a part of the output since the last call. Only for connections whose
-    /// [`Connection::poll_flush`] waits for the peer, as with BOSH: while there is always new output, it is never
-    /// ready.
+    /// Returns whether the peer has received any output since the last call.
+    ///
+    /// This matters only if [`Connection::poll_flush`] waits for the peer, as with BOSH, where a steady supply of
+    /// output can keep the flush from ever completing.
     fn take_progress(&mut self) -> bool {
         false
     }
 
-    /// Whether STARTTLS is possible: on sockets without TLS only.
+    /// Returns whether STARTTLS is possible, which requires an unencrypted socket.
     fn can_start_tls(&self) -> bool;
 
-    /// Returns the socket for a TLS handshake; `None` if the connection is not a socket.
+    /// Returns the underlying socket for a TLS handshake, or `None` for other transports.
     fn into_io(self: Box<Self>) -> Option<Io>;
 
-    /// Sends the output, closes the stream (RFC 6120 §4.4), and waits some seconds for the peer to do so too.
+    /// Flushes the output, closes the stream (RFC 6120 §4.4) and waits a few seconds for the peer to do the same.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
 impl dyn Connection + '_ {
-    /// [`Connection::poll_next_frame`] as a future; cancel-safe.
+    /// Waits for the next frame. This is a cancel-safe wrapper around [`Connection::poll_next_frame`].
     ///
     /// # Errors
-    /// The end of the connection, or the error that ends the stream.
+    ///
+    /// Fails if the connection is lost or the input causes a stream error.
     pub async fn next_frame(&mut self) -> Result<Frame, ConnectionError> {
         poll_fn(|cx| self.poll_next_frame(cx)).await
     }
 
-    /// [`Connection::poll_closed`] as a future; cancel-safe.
+    /// Waits for the peer to disconnect. This is a cancel-safe wrapper around [`Connection::poll_closed`].
     pub async fn closed(&mut self) {
         poll_fn(|cx| self.poll_closed(cx)).await;
     }
 
-    /// [`Connection::poll_flush`] as a future; cancel-safe.
+    /// Flushes the output. This is a cancel-safe wrapper around [`Connection::poll_flush`].
     ///
     /// # Errors
-    /// The end of the connection.
+    ///
+    /// Fails if the connection is lost.
     pub async fn flush(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_flush(cx)).await
     }
 
-    /// Answers a stanza with an error where the RFC allows one, and counts it.
+    /// Counts a rejected stanza and bounces it with `error`, unless the RFC forbids a reply.
     pub fn refuse(&mut self, stanza: &Stanza, error: &StanzaError) {
         base::metrics::STANZAS_REFUSED
             .with(error.condition.as_str())

@@ -1,10 +1,10 @@
-//! Stream features that all streams share (RFC 6120 §4.3.2).
+//! Stream features common to all stream types (RFC 6120 §4.3.2).
 
 use std::time::Duration;
 
 use protocol::{Element, ns};
 
-/// `<starttls/>` (RFC 6120 §5.4.1).
+/// Builds the `<starttls/>` feature (RFC 6120 §5.4.1).
 #[must_use]
 pub fn starttls(is_required: bool) -> Element {
     let element = Element::new("starttls", ns::TLS);
@@ -15,7 +15,7 @@ pub fn starttls(is_required: bool) -> Element {
     }
 }
 
-/// XEP-0478: largest accepted element in bytes, and the longest silence that does not end the stream.
+/// Builds the feature that advertises the maximum element size and idle time (XEP-0478).
 #[must_use]
 pub fn limits(max_bytes: usize, max_silence: Duration) -> Element {
     let limit = |name, value: String| Element::new(name, ns::STREAM_LIMITS).text(value);
@@ -24,7 +24,7 @@ pub fn limits(max_bytes: usize, max_silence: Duration) -> Element {
         .child(limit("idle-seconds", max_silence.as_secs().to_string()))
 }
 
-/// `<stream:features/>` with these features.
+/// Wraps `features` in `<stream:features/>`.
 #[must_use]
 pub fn all(features: impl IntoIterator<Item = Element>) -> Element {
     Element::new("features", ns::STREAM).children_from(features)

@@ -1,39 +1,41 @@
-//! Stream headers (RFC 6120 §4.7): checks that all streams share, and the answer.
+//! Stream header validation and responses, common to all stream types (RFC 6120 §4.7).
 
 use protocol::{Jid, StreamCondition, StreamError, stream::StreamHeader};
 
 use crate::random_id;
 
-/// Checks the version of a peer's header. A version above 1.0 is answered as 1.0 (RFC 6120 §4.7.5).
+/// Checks the version in a peer's header. Later versions are accepted and negotiated down to 1.0 (RFC 6120 §4.7.5).
 ///
 /// # Errors
-/// `unsupported-version` if it is missing, invalid or below 1.0.
+///
+/// Returns `unsupported-version` if the version is missing, invalid or below 1.0.
 pub fn check_version(header: &StreamHeader) -> Result<(), StreamError> {
     let parts = header.version.as_deref().and_then(|version| version.split_once('.'));
     let major = parts.and_then(|(major, minor)| minor.parse::<u16>().ok().and(major.parse::<u16>().ok()));
     if major.is_some_and(|major| major >= 1) {
         return Ok(());
     }
-    let text = "this server speaks XMPP 1.0";
+    let text = "this server requires XMPP 1.0";
     Err(StreamError::with_text(StreamCondition::UnsupportedVersion, text))
 }
 
-/// Returns the domain that a peer's header requests, if this server has it.
+/// Returns the local domain requested in a peer's header.
 ///
 /// # Errors
-/// `improper-addressing` without a `to`, otherwise `host-unknown`.
+///
+/// Returns `improper-addressing` if `to` is missing, or `host-unknown` if it is not a domain served here.
 pub fn requested_host(header: &StreamHeader, is_served: impl FnOnce(&str) -> bool) -> Result<Jid, StreamError> {
     let Some(to) = &header.to else {
-        let text = "say in `to` which host you want";
+        let text = "the stream header must have a `to` attribute";
         return Err(StreamError::with_text(StreamCondition::ImproperAddressing, text));
     };
     to.parse::<Jid>()
         .ok()
         .filter(|host| host.local().is_none() && host.is_bare() && is_served(host.domain()))
-        .ok_or_else(|| StreamError::with_text(StreamCondition::HostUnknown, "this server has no such host"))
+        .ok_or_else(|| StreamError::with_text(StreamCondition::HostUnknown, "this domain is not hosted here"))
 }
 
-/// Returns the header that answers a peer's, with a new stream id.
+/// Builds the response header, with a fresh stream ID.
 #[must_use]
 pub fn response(from: String, to: Option<&Jid>) -> StreamHeader {
     StreamHeader {

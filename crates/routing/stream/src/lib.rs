@@ -1,18 +1,15 @@
-//! XMPP streams (RFC 6120 §4) over any connection, for clients and for other servers. This crate does not know what a
-//! stanza means.
+//! Transport-independent XMPP streams (RFC 6120 §4), shared by clients, remote servers and components. This crate does
+//! not interpret stanzas.
 //!
-//! | topic | module |
-//! |---|---|
-//! | what a stream needs from its connection: frames, output, limits, end | `connection` |
-//! | sockets with `<stream:stream>` framing | `socket` |
-//! | RFC 7395 framing over text messages, such as those of a WebSocket | `message_connection`, `message_transport` |
-//! | text messages inside the process | `memory` |
-//! | stream headers and features | `header`, `features` |
-//! | STARTTLS, SASL challenges | `starttls`, `sasl` |
-//! | acknowledgements (XEP-0198) | `outbox`, `stream_management` |
-//! | timeouts and the byte rate of an open stream | `timers` |
-//! | streams of servers and components: events, and stanzas that wait | `open_stream`, `stanza_queue` |
-//! | unused memory of queues | `shrink` |
+//! - `connection`: the `Connection` trait, which abstracts over framing
+//! - `socket`: `<stream:stream>` framing over sockets
+//! - `message_connection`, `message_transport`, `memory`: RFC 7395 framing over WebSocket or in-process messages
+//! - `header`, `features`, `starttls`, `sasl`: building blocks for negotiation
+//! - `outbox`, `stream_management`: acks (XEP-0198)
+//! - `timers`: timeouts and rate limiting
+//! - `open_stream`, `stanza_queue`: the event loop and send queue for s2s and component streams
+//!
+//! Throughout this crate, "peer" means the other end of a stream rather than a cluster node.
 
 mod connection;
 pub mod features;
@@ -46,16 +43,17 @@ pub use socket::SocketConnection;
 pub use stanza_queue::{QueueFull, QueueLimits, StanzaQueue};
 pub use timers::{StreamTimers, Timeouts, TimerEvent};
 
-/// XEPs about streams of every kind.
+/// XEPs that this crate implements for all stream types.
 pub const XEPS: &[Xep] = &[Xep(478, "0.2.0")];
 
-/// A future on the heap.
+/// A boxed `Send` future, for use in trait objects.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Returns 128 random bits as text, for ids that nobody can guess.
+/// Returns an unguessable ID: 128 random bits, encoded as URL-safe Base64.
 ///
 /// # Panics
-/// If the system has no random source.
+///
+/// Panics if the system's random number generator is unavailable.
 #[must_use]
 pub fn random_id() -> String {
     URL_SAFE_NO_PAD.encode(base::random::bytes::<16>())

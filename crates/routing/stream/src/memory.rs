@@ -1,5 +1,6 @@
-//! Text messages between two tasks of this process, like `tokio::io::duplex` for bytes. For tests, and for transports
-//! whose connections come and go under one stream.
+//! An in-process message transport, analogous to `tokio::io::duplex`.
+//!
+//! It is used in tests and for transports such as BOSH, where one stream spans many short-lived connections.
 
 use std::{
     collections::VecDeque,
@@ -22,7 +23,8 @@ pub struct MemoryTransport {
     waits_for_receiver: bool,
 }
 
-/// Returns both ends of a transport. Each direction holds `capacity` bytes, and at least one message.
+/// Creates a connected pair of transports. Each direction buffers up to `capacity` bytes but always accepts at least
+/// one message.
 #[must_use]
 pub fn memory_pair(capacity: usize) -> (MemoryTransport, MemoryTransport) {
     let directions = [Direction::new(capacity), Direction::new(capacity)];
@@ -33,7 +35,7 @@ pub fn memory_pair(capacity: usize) -> (MemoryTransport, MemoryTransport) {
     )
 }
 
-/// Messages on their way from one end to the other.
+/// A bounded, one-way message queue.
 struct Direction {
     capacity: usize,
     state: Mutex<State>,
@@ -44,7 +46,7 @@ struct State {
     messages: VecDeque<Bytes>,
     bytes: usize,
     is_closed: bool,
-    /// Whether a message was received since the sender last asked.
+    /// Whether a message has been received since the sender last checked.
     has_progress: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -73,7 +75,7 @@ impl Direction {
         Poll::Pending
     }
 
-    /// Moves a message from `output` into this direction.
+    /// Moves the first message in `output` into the queue, once there is capacity.
     fn poll_put(&self, cx: &mut Context<'_>, output: &mut VecDeque<Bytes>) -> Poll<io::Result<()>> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -130,15 +132,16 @@ impl MemoryTransport {
         }
     }
 
-    /// From now on, [`MessageTransport::poll_flush`] is ready only when the other end has received everything. If this
-    /// end is dropped earlier, its user knows which messages got lost.
+    /// Makes [`MessageTransport::poll_flush`] wait until the other end has received everything, so that the caller
+    /// knows which messages were lost if the transport is dropped.
     #[must_use]
     pub fn waiting_for_receiver(mut self) -> Self {
         self.waits_for_receiver = true;
         self
     }
 
-    /// Waits until the other end is dropped, or this one is closed. Messages may still wait to be received.
+    /// Polls for the other end being dropped or this end being closed. Incoming messages may still be buffered
+    /// afterward.
     pub fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.outgoing.state.lock();
         if state.is_closed {

@@ -1,5 +1,7 @@
-//! RFC 7395: XMPP streams over text messages. Each message is one element; `<open/>` and `<close/>` stand for the tags
-//! of the stream.
+//! XMPP framing for message-based transports (RFC 7395).
+//!
+//! Each message contains exactly one element, and `<open/>` and `<close/>` replace the stream's opening and closing
+//! tags.
 
 use std::{
     collections::VecDeque,
@@ -20,23 +22,24 @@ use crate::{
     connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
 };
 
-/// Most bytes of a message above the limit for a stanza. Its sender gets an error, and the stream continues. Unlike on
-/// a socket, they must be stored until the message is complete.
+/// Maximum amount by which a message may exceed the stanza limit and be bounced without closing the stream.
+///
+/// Unlike on a socket, the excess must be buffered until the message is complete.
 const SKIPPED_BYTES_MAX: usize = 512 * 1024;
 
-/// Size of the largest message that a stream with these limits receives.
+/// Returns the maximum message size that a transport must accept under `limits`.
 #[must_use]
 pub fn message_bytes(limits: &Limits) -> usize {
     limits.stanza_bytes + limits.skipped_bytes.min(SKIPPED_BYTES_MAX)
 }
 
-/// A stream over a transport of text messages. Its content namespace is `jabber:client`.
+/// A `jabber:client` stream over a message transport.
 pub struct MessageConnection<T> {
     transport: T,
     limits: Limits,
-    /// Parsed frames.
+    /// Frames that have been parsed but not yet consumed.
     frames: VecDeque<Frame>,
-    /// Error after the last of `frames`.
+    /// An error to return once `frames` is drained.
     error: Option<StreamError>,
     /// Whether the peer has closed the stream.
     is_closed: bool,
@@ -46,7 +49,7 @@ pub struct MessageConnection<T> {
 }
 
 impl<T: MessageTransport> MessageConnection<T> {
-    /// Creates the connection of a new stream.
+    /// Wraps `transport` and sets its message size limit from `limits`.
     #[must_use]
     pub fn new(mut transport: T, limits: Limits) -> Self {
         transport.set_message_limit(message_bytes(&limits));
@@ -62,7 +65,7 @@ impl<T: MessageTransport> MessageConnection<T> {
         }
     }
 
-    /// Receives the next message and parses it. `None`: the peer has closed the transport.
+    /// Receives and parses the next message. Returns `None` if the peer has closed the transport.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Result<Frame, StreamError>>>> {
         let message = match ready!(self.transport.poll_receive(cx)) {
             Ok(Some(message)) => message,
@@ -85,7 +88,7 @@ impl<T: MessageTransport> MessageConnection<T> {
         self.transport.queue(message);
     }
 
-    /// RFC 7395 §3.6: both sides send `<close/>`, then the transport is closed.
+    /// Waits for the peer's `<close/>`, then closes the transport (RFC 7395 §3.6).
     async fn finish(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.transport.poll_flush(cx)).await?;
         self.bytes_read = 0;
@@ -99,11 +102,11 @@ impl<T: MessageTransport> MessageConnection<T> {
     }
 }
 
-/// Parses a message: a stanza, another element, or a tag of the stream.
+/// Parses one message into a frame.
 fn parse(message: &[u8], limits: Limits) -> Result<Frame, StreamError> {
-    // RFC 7395 §3.3.3. That excludes white space as a keep-alive, too: WebSocket has its own.
+    // RFC 7395 §3.3.3. This also rules out whitespace keepalives, for which WebSocket has its own mechanism.
     if message.first() != Some(&b'<') {
-        let text = "a message begins with an element";
+        let text = "a message must start with an element";
         return Err(StreamError::with_text(StreamCondition::BadFormat, text));
     }
     Ok(match document(message, ns::CLIENT, limits)? {
@@ -176,7 +179,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
         Poll::Pending
     }
 
-    /// There is none between messages.
+    /// Does nothing, since there is no whitespace between messages.
     fn discard_white_space(&mut self) {}
 
     fn has_unread(&self) -> bool {
@@ -241,7 +244,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
         self.transport.take_progress()
     }
 
-    /// RFC 7395 §3.9: TLS is the transport's business.
+    /// Returns `false`, since TLS is handled by the transport (RFC 7395 §3.9).
     fn can_start_tls(&self) -> bool {
         false
     }
@@ -253,7 +256,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
         self.write_element(&Element::new("close", ns::FRAMING));
         Box::pin(async move {
-            // An error means that the peer is gone already.
+            // A failure means that the peer is already gone.
             let _ = timeout(CLOSE_TIMEOUT, self.finish()).await;
         })
     }

@@ -1,4 +1,4 @@
-//! The interface of transports that deliver whole text messages, such as WebSocket (RFC 6455).
+//! The trait for transports that deliver whole text messages, such as WebSocket (RFC 6455).
 
 use std::{
     io,
@@ -7,28 +7,29 @@ use std::{
 
 use bytes::Bytes;
 
-/// A bidirectional transport of text messages.
+/// A bidirectional transport for text messages.
 pub trait MessageTransport: Send + 'static {
-    /// Sets the size of the largest message that the transport accepts. It fails with an error before it has buffered a
-    /// larger one. If the kind of that error is [`io::ErrorKind::FileTooLarge`], the peer gets a stream error.
+    /// Sets the maximum incoming message size. The transport must fail rather than buffer a larger message.
+    ///
+    /// If it fails with [`io::ErrorKind::FileTooLarge`], the peer is sent a stream error.
     fn set_message_limit(&mut self, bytes: usize);
 
-    /// Receives the next message. `None`, also on later calls: the peer has closed the transport.
+    /// Polls for the next message. Once the peer has closed the transport, every call returns `None`.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>>;
 
-    /// Whether a part of a message has arrived.
+    /// Returns whether a message has been only partially received.
     fn is_mid_message(&self) -> bool;
 
     /// Appends a message to the output, without sending it.
     fn queue(&mut self, message: Vec<u8>);
 
-    /// Size of the output in bytes.
+    /// Returns the number of buffered output bytes.
     fn pending(&self) -> usize;
 
-    /// Sends the output. Ready when the kernel, or whoever is next, has all of it.
+    /// Flushes the output. Completes once the next layer, usually the kernel, has accepted all of it.
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Whether a part of the output was received since the last call. Only for transports whose
+    /// Returns whether the peer has received any output since the last call. Needed only if
     /// [`MessageTransport::poll_flush`] waits for the peer.
     fn take_progress(&mut self) -> bool {
         false

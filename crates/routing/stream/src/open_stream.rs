@@ -1,4 +1,5 @@
-//! An open stream of another server or of a component: one task reads its frames, and writes the stanzas of a queue.
+//! The event loop for established s2s and component streams, in which a single task reads frames and writes queued
+//! stanzas.
 
 use std::{
     borrow::Borrow,
@@ -11,28 +12,28 @@ use protocol::{Stanza, StreamError, stream::Frame};
 
 use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, TimerEvent};
 
-/// Event of an open stream.
+/// An event that the stream's owner must handle.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and none is stored")]
+#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and events are never stored")]
 pub enum StreamEvent {
-    /// The peer has sent something.
+    /// A frame was received.
     Frame(Frame),
-    /// This many bytes were read. Their frames follow.
+    /// This many bytes were read. The frames they contain follow as separate events.
     Read(usize),
-    /// The connection has ended, or the peer has violated the protocol.
+    /// The connection was lost, or the peer violated the protocol.
     Failed(ConnectionError),
-    /// A timeout.
+    /// A timer fired.
     Timer(TimerEvent),
 }
 
-/// A connection with its timers.
+/// An established connection together with its timers.
 pub struct OpenStream {
     connection: Box<dyn Connection>,
     timers: StreamTimers,
 }
 
 impl OpenStream {
-    /// Begins to serve a connection. `rate` limits the bytes that the peer may send.
+    /// Wraps a negotiated connection. `rate` limits incoming bytes.
     #[must_use]
     pub fn new(connection: Box<dyn Connection>, timeouts: Timeouts, rate: Rate) -> Self {
         Self {
@@ -41,17 +42,17 @@ impl OpenStream {
         }
     }
 
-    /// The connection, to write something else than the stanzas of the queue.
+    /// Returns the connection, for writes that bypass the queue.
     pub fn connection(&mut self) -> &mut dyn Connection {
         &mut *self.connection
     }
 
-    /// Pauses reading, for a rate that several streams share.
+    /// Pauses reading, to enforce a rate limit that is shared between streams.
     pub fn pause_reading(&mut self, pause: Duration) {
         self.timers.pause_reading(pause);
     }
 
-    /// Waits for the next event. Meanwhile it writes the stanzas of the queue, as fast as the peer reads them.
+    /// Polls for the next event while writing stanzas from `queue` as fast as the peer reads them.
     pub fn poll_event<T: Borrow<Stanza>>(
         &mut self,
         cx: &mut Context<'_>,
@@ -64,7 +65,8 @@ impl OpenStream {
                 self.timers.record_frame(&*self.connection);
                 return Poll::Ready(frame.map_or_else(|error| StreamEvent::Failed(error.into()), StreamEvent::Frame));
             }
-            while let Some(queue) = queue.filter(|_| !self.connection.is_congested())
+            while let Some(queue) = queue
+            && !self.connection.is_congested()
                 && let Poll::Ready(stanza) = queue.poll_next(cx)
             {
                 self.connection.write_stanza(stanza.borrow());
@@ -83,7 +85,7 @@ impl OpenStream {
                 Poll::Ready(Ok(())) => self.timers.record_flushed(),
                 Poll::Ready(Err(error)) => return Poll::Ready(StreamEvent::Failed(error.into())),
                 Poll::Pending => {
-                    // A peer that reads slowly still reads.
+                    // Partial progress resets the write timeout, so slow readers are not disconnected.
                     if self.connection.take_bytes_written() > 0 {
                         self.timers.record_flushed();
                     }
@@ -97,7 +99,7 @@ impl OpenStream {
         }
     }
 
-    /// Closes the stream, with an error if there is one.
+    /// Closes the stream, sending `error` first if there is one.
     pub async fn close(mut self, error: Option<&StreamError>) {
         if let Some(error) = error {
             self.connection.write_error(error);

@@ -1,4 +1,6 @@
-//! XEP-0198 §4: sent stanzas until their acknowledgement, and the counters of both directions.
+//! Ack bookkeeping for Stream Management (XEP-0198 §4).
+//!
+//! The number of stanzas sent always equals the acked count plus the length of the unacked queue, modulo 2³².
 
 use std::{collections::VecDeque, mem};
 
@@ -9,12 +11,12 @@ use crate::{
     stream_management::{handled_count, write_ack, write_request},
 };
 
-/// Number of sent stanzas after which an acknowledgement is requested at once. Fewer wait for a timer.
+/// Number of sent stanzas that triggers an immediate ack request. Smaller batches wait for a timer.
 const REQUEST_EVERY: usize = 16;
 
-/// Sent stanzas that the peer has not acknowledged, oldest first, and the counters of both directions.
+/// The queue of unacked stanzas, oldest first, and the stanza counters for both directions.
 ///
-/// The caller limits it: when [`Outbox::is_full`], it stops sending.
+/// The outbox does not enforce a size limit. The caller must stop sending when [`Outbox::is_full`] returns `true`.
 #[derive(Debug)]
 pub struct Outbox<T> {
     unacked: VecDeque<T>,
@@ -25,16 +27,16 @@ pub struct Outbox<T> {
     received: u32,
     /// Number of stanzas sent since the last `<r/>`.
     since_request: usize,
-    /// Whether an `<r/>` to the peer is unanswered.
+    /// Whether an `<r/>` that we sent is still outstanding.
     is_requested: bool,
-    /// Last acknowledgement sent to the peer, if it had sent more than was handled by then.
+    /// The count in our last ack, if it did not cover every stanza received.
     incomplete_ack: Option<u32>,
 }
 
 /// The peer acknowledged more stanzas than were sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HandledCountTooHigh {
-    /// Number acknowledged by the peer.
+    /// The count that the peer sent.
     pub h: u32,
     /// Number of stanzas sent.
     pub sent: u32,
@@ -47,7 +49,7 @@ impl<T> Default for Outbox<T> {
 }
 
 impl<T> Outbox<T> {
-    /// Creates an empty outbox for a stream that is resumed from elsewhere.
+    /// Creates an empty outbox that continues from a resumed stream's counters.
     #[must_use]
     pub fn with_counters(acked: u32, received: u32) -> Self {
         Self {
@@ -61,91 +63,93 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Counts a received stanza and returns its number, from 1.
+    /// Counts a received stanza and returns its 1-based sequence number.
     pub fn count_received(&mut self) -> u32 {
         self.received = self.received.wrapping_add(1);
         self.received
     }
 
-    /// Number of sent stanzas that the peer has acknowledged, modulo 2³².
+    /// Returns the number of stanzas that the peer has acked, modulo 2³².
     #[must_use]
     pub fn acked(&self) -> u32 {
         self.acked
     }
 
-    /// Number of received stanzas.
+    /// Returns the number of stanzas received, modulo 2³².
     #[must_use]
     pub fn received(&self) -> u32 {
         self.received
     }
 
-    /// Prepares for the stream's next connection. Stanzas after `handled` no longer count as received: the peer sends
-    /// them again.
+    /// Resets the ack state for a new connection and rewinds the received count to `handled`. The peer resends all
+    /// later stanzas.
     pub fn resume(&mut self, handled: u32) {
         self.received = handled;
         self.is_requested = false;
         self.incomplete_ack = None;
     }
 
-    /// Whether all sent stanzas are acknowledged.
+    /// Returns whether every sent stanza has been acked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.unacked.is_empty()
     }
 
-    /// Whether so much is unacknowledged that nothing more should be sent.
+    /// Returns whether the unacked stanzas have reached either limit.
     #[must_use]
     pub fn is_full(&self, max_stanzas: usize, max_bytes: usize) -> bool {
         self.unacked.len() >= max_stanzas || self.unacked_bytes >= max_bytes
     }
 
-    /// Stanzas without an acknowledgement. A resumed stream sends them again.
+    /// Returns the unacked stanzas, which are resent on resumption.
     pub fn unacked(&self) -> impl ExactSizeIterator<Item = &T> {
         self.unacked.iter()
     }
 
-    /// Stanzas without an acknowledgement, to add to them before they are sent again.
+    /// Returns the unacked stanzas mutably, so that they can be updated before being resent.
     pub fn unacked_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.unacked.iter_mut()
     }
 
-    /// Frees unused memory, after many stanzas were acknowledged.
+    /// Releases excess capacity after a large batch of acks.
     pub fn shrink(&mut self) {
         shrink_if_sparse(&mut self.unacked);
     }
 
-    /// Removes all stanzas without an acknowledgement.
+    /// Removes and returns all unacked stanzas.
     pub fn take(&mut self) -> VecDeque<T> {
         self.unacked_bytes = 0;
         mem::take(&mut self.unacked)
     }
 
-    /// Whether there are unacknowledged stanzas and no unanswered `<r/>`.
+    /// Returns whether there are unacked stanzas and no `<r/>` is outstanding.
     #[must_use]
     pub fn needs_request(&self) -> bool {
         !self.is_requested && !self.is_empty()
     }
 
-    /// Whether so many stanzas were sent that an acknowledgement should be requested now.
+    /// Returns whether enough stanzas have been sent to warrant an immediate ack request.
     #[must_use]
     pub fn should_request(&self) -> bool {
         !self.is_requested && self.since_request >= REQUEST_EVERY
     }
 
-    /// Requests an acknowledgement.
+    /// Writes `<r/>` and marks the request as outstanding.
     pub fn request_ack(&mut self, connection: &mut dyn Connection) {
         self.is_requested = true;
         self.since_request = 0;
         write_request(connection);
     }
 
-    /// Answers `<r/>` with the number of stanzas that are handled by now.
+    /// Responds to `<r/>` with the number of stanzas handled so far.
     pub fn send_ack(&mut self, connection: &mut dyn Connection, handled: u32) {
         self.incomplete_ack = (handled != self.received).then_some(handled);
         write_ack(connection, handled);
     }
 
-    /// Sends another acknowledgement if more is handled than an earlier answer to `<r/>` could say.
+    /// Sends a follow-up ack if the previous one was incomplete and more stanzas have been handled since.
+    ///
+    /// `handled` maps the received count to the current handled count.
     pub fn send_late_ack(&mut self, connection: &mut dyn Connection, handled: impl FnOnce(u32) -> u32) {
         let Some(earlier) = self.incomplete_ack else { return };
         let handled = handled(self.received);
@@ -156,27 +160,29 @@ impl<T> Outbox<T> {
 }
 
 impl<T: AsRef<Stanza>> Outbox<T> {
-    /// Adds a sent stanza.
+    /// Records a sent stanza as unacked.
     pub fn push(&mut self, sent: T) {
         self.unacked_bytes += sent.as_ref().size();
         self.unacked.push_back(sent);
         self.since_request += 1;
     }
 
-    /// Removes and returns the stanzas that the peer's `<a/>` acknowledges.
+    /// Removes and returns the stanzas covered by the peer's `<a/>`.
     ///
     /// # Errors
-    /// An invalid or too high `h`; both end the stream.
+    ///
+    /// Returns a stream error if `h` is invalid or too high.
     pub fn receive_ack(&mut self, ack: &Element) -> Result<impl Iterator<Item = T>, StreamError> {
         let h = handled_count(ack)?;
         self.is_requested = false;
         Ok(self.acknowledge(h)?)
     }
 
-    /// Removes and returns the first stanzas, up to number `h`.
+    /// Removes and returns the stanzas up to sequence number `h`.
     ///
     /// # Errors
-    /// If fewer were sent. Nothing is removed then.
+    ///
+    /// Fails without removing anything if `h` exceeds the number of stanzas sent.
     pub fn acknowledge(&mut self, h: u32) -> Result<impl Iterator<Item = T>, HandledCountTooHigh> {
         let count = h.wrapping_sub(self.acked) as usize;
         if count > self.unacked.len() {

@@ -1,4 +1,4 @@
-//! Challenges and responses of SASL (RFC 6120 §6.4) and SASL2 (XEP-0388 §2.5), which differ in their namespace only.
+//! The challenge-response step of SASL (RFC 6120 §6.4) and SASL2 (XEP-0388 §2.5), which differs only in namespace.
 
 use protocol::{
     Element,
@@ -8,11 +8,12 @@ use protocol::{
 
 use crate::{Connection, ConnectionError};
 
-/// Sends a challenge and returns the peer's response, or the failure to send if there is none. `ns` is the namespace of
-/// SASL or SASL2.
+/// Sends a challenge in namespace `ns` and returns the peer's response, or the SASL failure to send if the peer aborts
+/// or the response is malformed.
 ///
 /// # Errors
-/// The end of the connection, or an element that does not belong to the exchange.
+///
+/// Fails if the connection is lost or the peer sends an element that is not part of the exchange.
 pub async fn challenge(
     connection: &mut dyn Connection,
     ns: &str,
@@ -24,7 +25,7 @@ pub async fn challenge(
             Ok(payload::decode(&element.own_text()).map(Option::unwrap_or_default))
         }
         Frame::Element(element) if element.is("abort", ns) => {
-            Ok(Err(Failure::new(FailureCondition::Aborted, "you aborted the exchange")))
+            Ok(Err(Failure::new(FailureCondition::Aborted, "authentication aborted")))
         }
         _ => Err(ConnectionError::policy_violation(
             "an authentication exchange is in progress",

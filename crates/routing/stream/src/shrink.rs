@@ -1,11 +1,11 @@
-//! Memory of queues that were long. Their limits count only the entries.
+//! Releases excess queue capacity, which queue limits do not account for.
 
 use std::collections::VecDeque;
 
-/// Number of entries for which a queue always keeps space.
+/// Capacity below which a queue is never shrunk.
 const CAPACITY_MIN: usize = 8;
 
-/// Frees unused memory of a queue that is less than a quarter full.
+/// Shrinks a queue that is using less than a quarter of its capacity.
 pub fn shrink_if_sparse<T>(queue: &mut VecDeque<T>) {
     if queue.capacity() > CAPACITY_MIN && queue.len() < queue.capacity() / 4 {
         queue.shrink_to(CAPACITY_MIN.max(2 * queue.len()));

@@ -1,4 +1,4 @@
-//! Streams over sockets, with `<stream:stream>` as their frame (RFC 6120 §4).
+//! XMPP over sockets, using `<stream:stream>` framing (RFC 6120 §4).
 
 use std::{
     collections::VecDeque,
@@ -22,20 +22,21 @@ use crate::{
     connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
 };
 
-/// Most bytes read at once during negotiation.
+/// Maximum size of a single read during negotiation.
 const NEGOTIATION_READ_BYTES: usize = 8 * 1024;
-/// Up to this size, bytes that wait in the socket's buffer are sent together with the next output: a TLS ticket.
+/// Pending socket data up to this size, typically a TLS session ticket, is coalesced with the next write.
 const TICKET_BYTES_MAX: usize = 1024;
 
-/// A socket with its tokenizer and its output. It holds no buffers while it is idle.
+/// An XMPP stream over a socket. It holds no buffers while idle.
 pub struct SocketConnection {
     io: Io,
     tokenizer: Tokenizer,
-    /// Bytes that are not parsed yet: during negotiation one frame is parsed at a time, and later [`FRAMES_MAX`] at most.
+    /// Input that has not been parsed yet. Parsing stops after one frame during negotiation, and after [`FRAMES_MAX`]
+    /// frames later on.
     unread: BytesMut,
-    /// Parsed frames.
+    /// Frames that have been parsed but not yet consumed.
     frames: VecDeque<Frame>,
-    /// Error after the last of `frames`.
+    /// An error to return once `frames` is drained.
     error: Option<StreamError>,
     output: Vec<u8>,
     last_read: Instant,
@@ -44,7 +45,7 @@ pub struct SocketConnection {
 }
 
 impl SocketConnection {
-    /// Creates the connection of a new stream. `content_ns` is `jabber:client` or `jabber:server`.
+    /// Wraps a socket. `content_ns` is the stream's content namespace, such as `jabber:client` or `jabber:server`.
     #[must_use]
     pub fn new(io: Io, content_ns: &'static str, limits: Limits) -> Self {
         Self {
@@ -60,7 +61,7 @@ impl SocketConnection {
         }
     }
 
-    /// Reads if there is anything to read. Otherwise flushes the output and waits.
+    /// Reads more input, flushing the output if the read would block.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.is_congested() {
             ready!(self.poll_flush(cx))?;
@@ -95,7 +96,7 @@ impl SocketConnection {
         // The closing tag and TLS's close_notify are sent in one packet.
         self.io.queue(|batch| batch.extend_from_slice(&output))?;
         self.io.shutdown().await?;
-        // Unread data would make the kernel reset the connection, and the peer might lose the end of the output.
+        // Closing with unread input would trigger a TCP reset, which could discard the end of our output.
         let mut rest = [0; 1024];
         let mut budget = CLOSE_DRAIN_BYTES;
         while budget > 0 {
@@ -222,7 +223,7 @@ impl Connection for SocketConnection {
     }
 
     fn write_element(&mut self, element: &Element) {
-        // In memory, every content namespace is `jabber:client`.
+        // Elements always use `jabber:client` internally, regardless of the stream's content namespace.
         element.write(&mut self.output, ns::CLIENT);
     }
 
@@ -266,7 +267,7 @@ impl Connection for SocketConnection {
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {
         self.output.extend_from_slice(writer::STREAM_CLOSE);
         Box::pin(async move {
-            // An error means that the peer is gone already.
+            // A failure means that the peer is already gone.
             let _ = timeout(CLOSE_TIMEOUT, self.finish()).await;
         })
     }

@@ -1,5 +1,4 @@
-//! Stanzas that wait for a stream, limited in number and in bytes. Any task adds them, and the stream's task takes
-//! them.
+//! A multi-producer, single-consumer queue of outgoing stanzas, bounded by count and by size.
 
 use std::{
     borrow::Borrow,
@@ -14,12 +13,12 @@ use tokio::sync::Notify;
 
 use crate::shrink_if_sparse;
 
-/// Limits of a queue.
+/// Capacity limits for a `StanzaQueue`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueLimits {
     /// Maximum number of stanzas.
     pub stanzas: usize,
-    /// Maximum size of all stanzas, in bytes. A single one may be larger.
+    /// Maximum total size in bytes. An empty queue accepts one stanza of any size.
     pub bytes: usize,
 }
 
@@ -27,7 +26,7 @@ pub struct QueueLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueFull;
 
-/// Stanzas for one stream, oldest first. `T` may add something to each, such as a permit.
+/// A FIFO queue of stanzas for one stream. `T` can attach extra data to each stanza, such as a permit.
 pub struct StanzaQueue<T = Stanza> {
     state: Mutex<State<T>>,
     /// Notified when stanzas leave the queue.
@@ -37,7 +36,7 @@ pub struct StanzaQueue<T = Stanza> {
 struct State<T> {
     stanzas: VecDeque<T>,
     bytes: usize,
-    /// The stream's task, while it waits for a stanza.
+    /// Waker for the consumer, while it is waiting for a stanza.
     reader: Option<Waker>,
 }
 
@@ -55,10 +54,11 @@ impl<T> Default for StanzaQueue<T> {
 }
 
 impl<T: Borrow<Stanza>> StanzaQueue<T> {
-    /// Adds a stanza.
+    /// Appends a stanza and wakes the consumer.
     ///
     /// # Errors
-    /// If a limit is reached.
+    ///
+    /// Fails if the queue is not empty and the stanza would exceed `limits`.
     pub fn push(&self, stanza: T, limits: QueueLimits) -> Result<(), QueueFull> {
         let size = stanza.borrow().size();
         let mut state = self.state.lock();
@@ -74,7 +74,7 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         Ok(())
     }
 
-    /// Takes the oldest stanza. Waits if there is none; only one task may do that.
+    /// Polls for the oldest stanza. Only one task may call this.
     pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<T> {
         let mut state = self.state.lock();
         match state.stanzas.pop_front() {
@@ -92,7 +92,9 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         }
     }
 
-    /// Puts stanzas that were taken back to the front, in their order. Only the task that takes stanzas may do that.
+    /// Returns previously taken stanzas to the front of the queue, preserving their order.
+    ///
+    /// This does not wake the consumer, so it must not be called while another task is polling the queue.
     pub fn put_back(&self, stanzas: Vec<T>) {
         let mut state = self.state.lock();
         for stanza in stanzas.into_iter().rev() {
@@ -101,7 +103,7 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         }
     }
 
-    /// Takes all stanzas.
+    /// Removes and returns all stanzas.
     pub fn take_all(&self) -> VecDeque<T> {
         let mut state = self.state.lock();
         state.bytes = 0;
@@ -111,7 +113,7 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         stanzas
     }
 
-    /// Waits until at most half of the queue is in use. So there is room for a long answer.
+    /// Waits until the queue is at most half full, which leaves room for a large response.
     pub async fn until_half_empty(&self, limits: QueueLimits) {
         loop {
             let taken = self.taken.notified();
@@ -128,13 +130,13 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
         }
     }
 
-    /// Number of stanzas.
+    /// Returns the number of queued stanzas.
     #[must_use]
     pub fn len(&self) -> usize {
         self.state.lock().stanzas.len()
     }
 
-    /// Whether there are no stanzas.
+    /// Returns whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -1,4 +1,4 @@
-//! The accepting side of STARTTLS (RFC 6120 §5) and of direct TLS (XEP-0368).
+//! The server side of STARTTLS (RFC 6120 §5) and direct TLS (XEP-0368).
 
 use std::io;
 
@@ -7,16 +7,17 @@ use transport::{TlsError, TlsInfo, TlsServer};
 
 use crate::{Connection, ConnectionError, SocketConnection};
 
-/// Answers `<starttls/>` with `<proceed/>`. [`encrypt`] must follow.
+/// Responds to `<starttls/>` with `<proceed/>`. The caller must then call [`encrypt`].
 ///
 /// # Errors
-/// The end of the connection. Also if anything but white space followed `<starttls/>`: those bytes were not encrypted,
-/// and must never count as if they were (RFC 6120 §5.4.3.3).
+///
+/// Fails if the connection is lost, or if anything other than whitespace followed `<starttls/>`. Such plaintext must
+/// never be mistaken for encrypted data (RFC 6120 §5.4.3.3).
 pub async fn proceed(connection: &mut dyn Connection) -> Result<(), ConnectionError> {
-    // RFC 6120 §5.3.3 forbids white space, too. COMPAT(go-sendxmpp, 0.5): it sends a line feed.
+    // COMPAT(go-sendxmpp, 0.5): the client sends a newline, even though RFC 6120 §5.3.3 forbids whitespace here.
     connection.discard_white_space();
     if connection.has_unread() {
-        let text = "nothing may follow <starttls/> before the TLS handshake";
+        let text = "unexpected data between <starttls/> and the TLS handshake";
         return Err(ConnectionError::policy_violation(text));
     }
     connection.write_element(&Element::new("proceed", ns::TLS));
@@ -24,11 +25,12 @@ pub async fn proceed(connection: &mut dyn Connection) -> Result<(), ConnectionEr
     Ok(())
 }
 
-/// Performs the TLS handshake and returns the connection for the new stream. `host` is the stream's `to`, for peers
-/// that send no SNI.
+/// Performs the TLS handshake and returns the encrypted connection. `host` is the stream's `to`, used if the peer sends
+/// no SNI.
 ///
 /// # Errors
-/// A failed handshake; the connection is closed.
+///
+/// Closes the connection and returns an error if the handshake fails.
 pub async fn encrypt(
     connection: Box<dyn Connection>,
     tls: &TlsServer,

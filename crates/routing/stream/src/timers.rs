@@ -1,4 +1,4 @@
-//! Timeouts and the byte rate of one open stream. All of them share one tokio timer.
+//! Timeouts and inbound rate limiting for a stream, multiplexed onto a single Tokio timer.
 
 use std::{
     pin::Pin,
@@ -11,45 +11,47 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::Connection;
 
-/// Delay before an acknowledgement of a few stanzas is requested. Each request costs the client's radio, and this
-/// server a read and a write. Nothing is lost by waiting: a resumed stream says what it has received.
+/// Delay before requesting an ack for a small batch of stanzas.
+///
+/// Every request wakes the client's radio and costs us a read and a write. Waiting is safe, because a resuming client
+/// reports what it has received.
 const ACK_REQUEST_DELAY: Duration = Duration::from_secs(10);
 
-/// Timeouts of a stream.
+/// The timeouts that `StreamTimers` enforces.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
-    /// Silence before the peer is pinged.
+    /// Idle time after which the peer is pinged.
     pub idle: Duration,
-    /// Silence after the ping.
+    /// Time allowed for a response to the ping.
     pub ping: Duration,
-    /// Time for the socket to accept output.
+    /// Time for which a write may stay blocked.
     pub write: Duration,
-    /// Time for the peer to complete an element.
+    /// Time allowed for the peer to complete a partially sent element.
     pub element: Duration,
-    /// Time during which the peer accepts nothing while its inbox is overflowing.
+    /// Time for which the peer may stall while its inbox is overflowing.
     pub overflow: Duration,
 }
 
-/// Event of a stream's timer.
+/// An expired stream timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimerEvent {
-    /// The peer was silent for long. Ping it.
+    /// The peer has been idle and should be pinged.
     Idle,
-    /// The peer did not answer the ping.
+    /// The peer did not respond to the ping.
     PingTimeout,
-    /// The peer does not read.
+    /// The peer has stopped reading.
     WriteTimeout,
-    /// The peer accepts nothing while its inbox is overflowing.
+    /// The peer has stalled for too long while its inbox is overflowing.
     OverflowTimeout,
-    /// The peer does not complete an element.
+    /// The peer did not complete an element in time.
     ElementTimeout,
-    /// Sent stanzas are not acknowledged. Request an acknowledgement.
+    /// There are unacked stanzas, and an ack should now be requested.
     AckRequestDue,
-    /// Reading may continue.
+    /// A throttling pause has ended, so reading may resume.
     MayRead,
 }
 
-/// Timeouts and byte rate of one stream.
+/// Tracks one stream's deadlines and inbound rate limit.
 pub struct StreamTimers {
     timeouts: Timeouts,
     rate: RateLimit,
@@ -63,8 +65,7 @@ pub struct StreamTimers {
 }
 
 impl StreamTimers {
-    /// Starts the timers of a stream. `rate` limits what the peer may send. If it has a delay, reading begins after
-    /// that.
+    /// Starts a stream's timers. If the inbound limiter `rate` is already exhausted, reading starts out paused.
     #[must_use]
     pub fn new(timeouts: Timeouts, rate: RateLimit) -> Self {
         let now = Instant::now();
@@ -82,19 +83,19 @@ impl StreamTimers {
         }
     }
 
-    /// Whether the peer is within its byte rate.
+    /// Returns `false` while reading is paused.
     #[must_use]
     pub fn may_read(&self) -> bool {
         self.paused_until.is_none()
     }
 
-    /// Rate limit with the amount that the peer has used. Its next connection continues with it.
+    /// Returns the rate limiter's current state, so that it can carry over to the peer's next connection.
     #[must_use]
     pub fn rate(&self) -> RateLimit {
         self.rate
     }
 
-    /// Records a read, and returns its number of bytes.
+    /// Charges the latest read to the rate limit and returns its size in bytes.
     pub fn record_read(&mut self, connection: &mut dyn Connection) -> usize {
         self.pinged_at = None;
         let (now, bytes) = (connection.last_read(), connection.take_bytes_read());
@@ -107,23 +108,24 @@ impl StreamTimers {
         bytes
     }
 
-    /// Records a complete element. On a busy stream each read ends inside another one, which has its own time.
+    /// Restarts the element timeout after a complete frame. On a busy stream every read may end mid-element, and each
+    /// element is entitled to the full timeout.
     pub fn record_frame(&mut self, connection: &dyn Connection) {
         self.element_since = self.element_since.map(|since| since.max(connection.last_read()));
     }
 
-    /// Records work that the peer's stanzas have caused, as a number of bytes that would cost as much.
+    /// Charges the rate limit for processing work caused by the peer, expressed as an equivalent number of bytes.
     pub fn record_work(&mut self, bytes: usize) {
         if bytes > 0 {
             self.spend(Instant::now(), bytes);
         }
     }
 
-    /// Pauses reading.
+    /// Pauses reading for at least `pause`.
     pub fn pause_reading(&mut self, pause: Duration) {
         if !pause.is_zero() {
             let until = Instant::now() + pause;
-            // The peer cannot complete an element meanwhile.
+            // Exclude the pause from the element timeout, since the peer cannot make progress during it.
             self.element_since = self.element_since.map(|since| (since + pause).min(until));
             self.paused_until = Some(self.paused_until.map_or(until, |other| other.max(until)));
         }
@@ -136,17 +138,17 @@ impl StreamTimers {
         }
     }
 
-    /// Records that the whole output was written.
+    /// Clears the write timeout after the output has been flushed.
     pub fn record_flushed(&mut self) {
         self.write_blocked_since = None;
     }
 
-    /// Records that the socket accepts no output.
+    /// Starts the write timeout, unless it is already running.
     pub fn record_write_blocked(&mut self) {
         self.write_blocked_since.get_or_insert_with(Instant::now);
     }
 
-    /// Records whether the inbox is overflowing while the peer accepts nothing.
+    /// Starts or clears the overflow timeout, depending on whether the peer is stalled with an overflowing inbox.
     pub fn record_overflow(&mut self, is_overflowing: bool) {
         if is_overflowing {
             self.overflowing_since.get_or_insert_with(Instant::now);
@@ -155,7 +157,8 @@ impl StreamTimers {
         }
     }
 
-    /// Waits for the next event. `needs_ack_request`: there are unacknowledged stanzas and no request is in progress.
+    /// Polls for the next timer event. Set `needs_ack_request` if there are unacked stanzas and no `<r/>` is
+    /// outstanding.
     pub fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -169,7 +172,8 @@ impl StreamTimers {
         }
         loop {
             let (at, event) = self.next(connection);
-            // Moving a timer costs more than an early wake-up. So it is moved forward only.
+            // Resetting a timer costs more than a spurious wakeup, so reset it eagerly only if the deadline moved
+            // earlier.
             if at < self.timer.deadline() {
                 self.timer.as_mut().reset(at);
             }

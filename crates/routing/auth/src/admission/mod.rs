@@ -1,13 +1,14 @@
-//! Admission: the one way to get access.
+//! Admission control, which every entry point must pass through.
 //!
-//! Invariant: only [`Arrival::admit`] creates a [`Grant`], and code that binds or resumes a session, issues or accepts a
-//! cookie, builds an API actor or redeems a link requires one.
+//! Invariant: only [`Arrival::admit`] creates a [`Grant`], and code that binds or resumes a session, issues or accepts
+//! a cookie, builds an API actor or redeems a link requires one.
 //!
-//! 1. [`Authenticator::arrive`] applies the barriers that need only the address, and charges it before any work.
+//! 1. [`Authenticator::arrive`] applies the barriers that depend only on the IP address, and charges the request to its
+//!    budget before any work is done.
 //! 2. The entry point verifies its credential. Password checks also reserve a guess (`guess_limits`).
 //! 3. [`Arrival::admit`] applies the barriers that depend on the account.
 //!
-//! Neither step queries the database. The local CLI is not an entry point, so it can always undo a lockout.
+//! Admission itself never queries the database. The local CLI is not an entry point, so it can always undo a lockout.
 
 mod table;
 
@@ -31,8 +32,8 @@ pub(crate) const PENDING: Limit = Limit {
     name: "auth_pending_requests",
     subject: "HTTP requests whose credentials are being checked",
     unit: Unit::Count,
-    bounds: &[("IP address, at each entry point", Bound::Fixed(PENDING_MAX))],
-    excess: "The request is refused, and the console names the address.",
+    bounds: &[("IP address, per entry point", Bound::Fixed(PENDING_MAX))],
+    excess: "The request is rejected, and the IP address is reported in the admin console.",
 };
 
 /// Proof that the holder of credential `C` has passed every barrier of an entry point. Dereferences to the credential,
@@ -43,8 +44,8 @@ pub struct Grant<C> {
     credential: C,
 }
 
-/// A client whose credential may now be verified. Counts against its address until it is admitted or dropped.
-#[must_use = "only `admit` gives access"]
+/// A client awaiting credential verification. Counts against its IP address's budget until admitted or dropped.
+#[must_use = "only `admit` grants access"]
 pub struct Arrival {
     authenticator: Authenticator,
     entry: EntryPoint,
@@ -52,7 +53,7 @@ pub struct Arrival {
     permit: Option<Permit<(EntryPoint, IpAddr)>>,
 }
 
-/// Whom a verified credential belongs to. The default is the server itself.
+/// The principal that a verified credential belongs to. Defaults to the server itself.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Subject<'a> {
     account: Option<&'a Jid>,
@@ -62,44 +63,44 @@ pub struct Subject<'a> {
     software: Option<&'a str>,
 }
 
-/// Why a client was not admitted.
+/// The reason a client was denied admission.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
-    /// The address has exhausted its budget.
+    /// The IP address has too many pending requests.
     Busy,
-    /// The address is blocked after failed logins.
+    /// The IP address is blocked after failed logins.
     Blocked,
-    /// An allow list excludes the address.
+    /// The IP address is not on an applicable allowlist.
     Network,
     /// The account is locked.
     Locked,
     /// The host is disabled.
     DisabledHost,
-    /// A rule or hook refused the login.
+    /// A rule or hook rejected the login.
     Policy(Refusal),
 }
 
-/// Network allow lists. An empty list allows every address.
+/// Network allowlists. An empty list allows every IP address.
 #[derive(Debug, Clone, Default)]
 pub struct AllowedNetworks {
-    /// `c2s.allowed`.
+    /// Networks that users may connect from (`c2s.allowed`).
     pub users: Vec<Network>,
-    /// `console.allowed`. Loopback addresses are always allowed.
+    /// Networks that administrators may connect from (`console.allowed`). Loopback is always allowed.
     pub administrators: Vec<Network>,
-    /// `openfire_api.allowed`.
+    /// Networks that may call the Openfire API (`openfire_api.allowed`).
     pub openfire_api: Vec<Network>,
 }
 
-/// Charges the database queries, key derivations and backend requests of `work` to the share of `address`.
+/// Runs `work`, charging its database queries, key derivations and backend requests to the quota for `address`.
 pub fn on_behalf_of<F: Future>(address: IpAddr, work: F) -> impl Future<Output = F::Output> {
     base::limits::with_client(client_network(address), work)
 }
 
 impl Authenticator {
-    /// Starts admission. Call it before looking up the credential, and do that [`on_behalf_of`] the address.
+    /// Starts admission. Call this before looking up the credential, and wrap that lookup in [`on_behalf_of`].
     ///
     /// # Errors
-    /// [`Denial::Network`], [`Denial::Blocked`] or [`Denial::Busy`].
+    /// Returns [`Denial::Network`], [`Denial::Blocked`] or [`Denial::Busy`].
     pub fn arrive(&self, entry: EntryPoint, address: IpAddr) -> Result<Arrival, Denial> {
         if !self.is_network_allowed(entry, address) {
             return Err(Denial::Network);
@@ -129,7 +130,8 @@ impl Authenticator {
     /// Admits an XMPP client after a successful SASL exchange.
     ///
     /// # Errors
-    /// The SASL failure (RFC 6120 §6.5). It is never `not-authorized`, which makes clients forget their password.
+    /// Returns the SASL failure to send (RFC 6120 §6.5). This is never `not-authorized`, which would make clients
+    /// discard their saved password.
     #[crate::boxed]
     pub async fn admit_stream(
         &self,
@@ -152,13 +154,14 @@ impl Authenticator {
             .await?)
     }
 
-    /// Whether the allow lists of `entry` include `address`. Listeners use it to refuse before asking for a password.
+    /// Returns whether the allowlists for `entry` include `address`, so that listeners can reject a client before
+    /// prompting for a password.
     #[must_use]
     pub fn is_network_allowed(&self, entry: EntryPoint, address: IpAddr) -> bool {
         self.inner.allowed_networks.load().allows(entry, address)
     }
 
-    /// Replaces the network allow lists.
+    /// Replaces the network allowlists.
     pub fn set_allowed_networks(&self, networks: AllowedNetworks) {
         self.inner.allowed_networks.store(Arc::new(networks));
     }
@@ -168,7 +171,7 @@ impl Arrival {
     /// Grants access to `subject`, whose `credential` the caller has verified. A hook can delay this by seconds.
     ///
     /// # Errors
-    /// [`Denial::Locked`], [`Denial::DisabledHost`] or [`Denial::Policy`].
+    /// Returns [`Denial::Locked`], [`Denial::DisabledHost`] or [`Denial::Policy`].
     pub async fn admit<C>(self, subject: Subject<'_>, credential: C) -> Result<Grant<C>, Denial> {
         let Self {
             authenticator,
@@ -184,7 +187,7 @@ impl Arrival {
         }
 
         let is_administration = entry.has(Barrier::AdminNetworks);
-        // As with `console.allowed`, a bad rule or a failed hook must not lock out the server's own machine.
+        // As with `console.allowed`, a bad rule or failing hook must not lock out administrators on localhost.
         let is_local_administration = is_administration && address.to_canonical().is_loopback();
         if entry.has(Barrier::Rules)
             && !is_local_administration
@@ -210,7 +213,7 @@ impl Arrival {
 }
 
 impl<'a> Subject<'a> {
-    /// An account, by its bare JID.
+    /// Creates a subject for the account with the bare JID `jid`.
     #[must_use]
     pub fn account(jid: &'a Jid, is_locked: bool) -> Self {
         Self {
@@ -220,13 +223,14 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// The account of an [`Authenticated`]. Its exchange has already refused and reported a lock.
+    /// Creates a subject for an [`Authenticated`] login. The exchange has already rejected and reported locked
+    /// accounts.
     #[must_use]
     pub fn authenticated(jid: &'a Jid) -> Self {
         Self::account(jid, false)
     }
 
-    /// A host, for a credential without an account.
+    /// Creates a subject for a credential that belongs to a host rather than an account.
     #[must_use]
     pub fn host(domain: &'a str) -> Self {
         Self {
@@ -246,7 +250,7 @@ impl<'a> Subject<'a> {
 }
 
 impl<C> Grant<C> {
-    /// The client's IP address.
+    /// Returns the client's IP address.
     pub fn address(&self) -> IpAddr {
         self.address
     }
@@ -276,7 +280,7 @@ impl<C> Deref for Grant<C> {
 }
 
 impl AllowedNetworks {
-    /// Whether every list that applies at `entry` includes `address`.
+    /// Returns whether every allowlist that applies to `entry` includes `address`.
     #[must_use]
     pub fn allows(&self, entry: EntryPoint, address: IpAddr) -> bool {
         let passes = |barrier: Barrier, list: &[Network]| {
@@ -289,7 +293,7 @@ impl AllowedNetworks {
 }
 
 impl Denial {
-    /// Whether the same request may succeed later without an administrator's action.
+    /// Returns whether a retry may succeed without administrator intervention.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         match self {
@@ -303,7 +307,7 @@ impl Denial {
 impl Translatable for Denial {
     fn text(&self) -> Text {
         match self {
-            Self::Busy | Self::Blocked => text!("too many attempts from your address: try again later"),
+            Self::Busy | Self::Blocked => text!("too many attempts from your IP address; try again later"),
             Self::Network => text!("access from your network is not allowed"),
             Self::Locked => text!("the account is locked"),
             Self::DisabledHost => text!("this domain is disabled"),

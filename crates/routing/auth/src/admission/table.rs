@@ -1,4 +1,4 @@
-//! Which barrier applies at which entry point.
+//! The matrix of entry points and the barriers that apply to each.
 
 use crate::LoginKind;
 
@@ -19,7 +19,7 @@ macro_rules! listed {
 }
 
 listed! {
-    /// A way to get access.
+    /// A path through which a client can gain access.
     EntryPoint {
         /// SASL with any mechanism on any transport. Resource binding and stream resumption both need its grant.
         Xmpp,
@@ -27,11 +27,11 @@ listed! {
         XmppRegistration,
         /// Password login or password confirmation at the account portal.
         PortalPassword,
-        /// SSO at the account portal or the web chat.
+        /// SSO at the account portal or the web client.
         PortalSso,
         /// A request with an account portal cookie.
         PortalCookie,
-        /// The ticket that hands a console login over to the web chat.
+        /// The ticket that carries a console login over to the web client.
         ChatTicket,
         /// Password login or password confirmation at the console.
         ConsolePassword,
@@ -47,11 +47,12 @@ listed! {
         OpenfireSecret,
         /// An Openfire API request with an API token in place of the secret key.
         OpenfireToken,
-        /// Registration on the page of an invitation.
+        /// Registration on an invitation page.
         Invitation,
         /// A password reset link.
         PasswordLink,
-        /// The page that confirms a recovery address. Submitting it also passes [`Self::PortalPassword`].
+        /// The confirmation page for a recovery email address. Submitting it also goes through
+        /// [`Self::PortalPassword`].
         RecoveryLink,
         /// The setup token of a new server.
         Setup,
@@ -61,17 +62,17 @@ listed! {
 }
 
 listed! {
-    /// A reason to refuse a client even if its credential is valid.
+    /// A check that can reject a client even if its credential is valid.
     Barrier {
-        /// The address has too many requests awaiting admission.
+        /// The IP address has too many requests awaiting admission.
         AddressBudget,
-        /// The address is blocked after failed logins.
+        /// The IP address is blocked after failed logins.
         Lockout,
-        /// `c2s.allowed`.
+        /// The `c2s.allowed` allowlist.
         UserNetworks,
-        /// `console.allowed`.
+        /// The `console.allowed` allowlist.
         AdminNetworks,
-        /// `openfire_api.allowed`.
+        /// The `openfire_api.allowed` allowlist.
         OpenfireNetworks,
         /// The account is locked.
         AccountLock,
@@ -85,12 +86,12 @@ listed! {
 }
 
 impl EntryPoint {
-    /// Whether `barrier` applies here.
+    /// Returns whether `barrier` applies to this entry point.
     ///
-    /// - XMPP needs no address budget: `c2s` bounds pending logins and serves addresses in turn.
-    /// - Cookies, tokens and most links cannot be guessed, so they keep working from a blocked address.
-    /// - Hooks are called when somebody logs in, not for each request with a cookie or token.
-    /// - Invitations and password links open no session, so people can set up their account from any network.
+    /// - XMPP needs no per-IP budget, because `c2s` bounds pending logins and serves IP addresses round-robin.
+    /// - Cookies, tokens and most links cannot be guessed, so they keep working from a blocked IP address.
+    /// - Hooks run once per login, not on every request with a cookie or token.
+    /// - Invitations and password links open no session, so users can set up their account from any network.
     pub(super) fn has(self, barrier: Barrier) -> bool {
         const X: bool = true;
         const O: bool = false;
@@ -128,7 +129,8 @@ impl EntryPoint {
         }
     }
 
-    /// Whether the password check enforces the lockout. It exempts accounts that have used the address before.
+    /// Returns whether lockout is left to the password check, which exempts accounts that have used the IP address
+    /// before.
     pub(super) fn checks_passwords(self) -> bool {
         matches!(
             self,
@@ -136,7 +138,7 @@ impl EntryPoint {
         )
     }
 
-    /// The counter for failed logins, and the name that hooks receive as `entry_point`.
+    /// Returns the kind that failed logins are counted under, and the name that hooks receive as `entry_point`.
     pub(super) fn kind_and_name(self) -> (LoginKind, &'static str) {
         match self {
             Self::Xmpp | Self::XmppRegistration => (LoginKind::Xmpp, "xmpp"),

@@ -1,48 +1,49 @@
-//! Failed logins from one source, and their exchange between nodes that have the same accounts.
+//! Per-source failed login counts, and the interface for sharing them across a cluster.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::LoginSource;
 
-/// Failed logins that all nodes with the same accounts share. Methods must not block. A login may be counted a moment
-/// later, or not at all if the other nodes cannot be reached.
+/// Cluster-wide failed login counts.
+///
+/// Methods must not block. Updates are best-effort: they may be applied late, or dropped if peers are unreachable.
 pub trait SharedFailures: Send + Sync + 'static {
-    /// Failed logins from a source. Empty if there are none.
+    /// Returns the failures recorded for `source`, which may be empty.
     fn failures(&self, source: LoginSource) -> SourceFailures;
 
-    /// All failed logins, each with the end of its time window.
+    /// Returns every source's failures, along with their expiry time.
     fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)>;
 
-    /// Records a login on this node.
+    /// Records a login handled by this node.
     fn record(&self, login: CountedLogin);
 }
 
-/// A login to be counted.
+/// A login result to apply to the failure counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CountedLogin {
-    /// Source of the login.
+    /// The client's IP address and login kind.
     pub source: LoginSource,
-    /// Hash of the account's name.
+    /// Keyed hash of the account name.
     pub target: u64,
-    /// Result of the login.
+    /// Whether to add a failure or clear earlier ones.
     pub outcome: Outcome,
-    /// End of the time window. Counts that exist keep their earlier end.
+    /// Expiry time if this login starts a new window. Existing counts keep their earlier expiry.
     pub until: Timestamp,
 }
 
-/// Result of a login, as it is counted.
+/// The effect of a login on the failure counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// Removes earlier failures at the same account from the same source.
+    /// Clears the source's earlier failures for the same account.
     Success,
-    /// Counts, unless the same guess was made before.
+    /// Adds a failure, unless it repeats an earlier guess.
     Failure {
-        /// Number of the account. `None` if it does not exist.
+        /// The account ID, or `None` if the account does not exist.
         account: Option<i64>,
-        /// Short hash of the wrong password, or of the stream if the password is not known.
+        /// Short hash of the attempted password, or of the socket address if the password is unknown.
         guess: u32,
-        /// The account is excused if the source has fewer excused accounts than this.
+        /// The source's allowance of excused accounts. This account is excused if any of it remains.
         excuses: u32,
     },
 }
@@ -51,9 +52,9 @@ pub enum Outcome {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceFailures {
     accounts: Vec<AccountFailures>,
-    /// Number of accounts that are not remembered any more.
+    /// Number of entries evicted from `accounts`.
     others: u32,
-    /// Accounts that do not count against the source. The guesses at each of them do.
+    /// Accounts that do not count toward the per-IP threshold. Per-account limits still apply to them.
     excused: Vec<AccountFailures>,
 }
 
@@ -62,22 +63,22 @@ pub struct SourceFailures {
 struct AccountFailures {
     target: u64,
     account: Option<i64>,
-    /// Number of different guesses.
+    /// Number of distinct guesses.
     guesses: u32,
-    /// The last different guesses.
+    /// Hashes of the most recent distinct guesses, newest first.
     last: [u32; LAST_GUESSES],
 }
 
-/// Accounts that are remembered for each source. Those with the most guesses stay. A failure at any other account counts
-/// again each time.
+/// Maximum number of accounts tracked per source. Those with the most guesses are kept, and a failure for an evicted
+/// account counts as a new account.
 const ACCOUNTS_MAX: usize = 32;
-/// Excused accounts of one source: an eighth of an office of 2,000, in 10 KB.
+/// Maximum number of excused accounts per source. This covers an eighth of a 2,000-user office and takes 10 KB.
 const EXCUSED_MAX: usize = 250;
-/// Guesses that are remembered for each account: enough for some devices with an old password.
+/// Number of guesses kept per account for deduplication, enough for a few devices with stale passwords.
 const LAST_GUESSES: usize = 4;
 
 impl SourceFailures {
-    /// Counts a login.
+    /// Applies a login's outcome to the counts.
     pub fn count(&mut self, login: &CountedLogin) {
         let is_target = |failures: &AccountFailures| failures.target == login.target;
         let Outcome::Failure {
@@ -90,6 +91,7 @@ impl SourceFailures {
             self.excused.retain(|failures| !is_target(failures));
             return;
         };
+
         if let Some(known) = self
             .accounts
             .iter_mut()
@@ -100,6 +102,7 @@ impl SourceFailures {
             known.count(guess);
             return;
         }
+
         let mut last = [0; LAST_GUESSES];
         last[0] = guess;
         let new = AccountFailures {
@@ -118,7 +121,7 @@ impl SourceFailures {
         self.accounts.push(new);
     }
 
-    /// Forgets the account with the fewest guesses, but not that there was one.
+    /// Evicts the account with the fewest guesses. It still counts toward the total.
     fn forget_one(&mut self) {
         let by_guesses = self
             .accounts
@@ -131,13 +134,13 @@ impl SourceFailures {
         }
     }
 
-    /// Whether there are no failures.
+    /// Returns `true` if no failures are recorded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.accounts.is_empty() && self.excused.is_empty() && self.others == 0
     }
 
-    /// Number of all guesses that are remembered.
+    /// Returns the total number of guesses across all tracked accounts.
     pub(super) fn all_guesses(&self) -> u64 {
         self.remembered().map(|failures| u64::from(failures.guesses)).sum()
     }
@@ -146,20 +149,20 @@ impl SourceFailures {
         self.accounts.iter().chain(&self.excused)
     }
 
-    /// Number of different accounts with failures, except the excused ones.
+    /// Returns the number of distinct accounts with failures, excluding excused accounts.
     #[must_use]
     pub fn accounts(&self) -> u32 {
         let remembered = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
         self.others.saturating_add(remembered)
     }
 
-    /// Number of different guesses at an account, by the hash of its name.
+    /// Returns the number of distinct guesses for the account whose name hashes to `target`.
     pub(super) fn guesses(&self, target: u64) -> u32 {
         let found = self.remembered().find(|failures| failures.target == target);
         found.map_or(0, |failures| failures.guesses)
     }
 
-    /// Existing accounts with at least this number of different guesses: number of the account, and of the guesses.
+    /// Returns the ID and guess count of each existing account with at least `min` distinct guesses.
     pub(super) fn guessed(&self, min: u32) -> impl Iterator<Item = (i64, u32)> {
         let guessed = self.remembered().filter(move |failures| failures.guesses >= min);
         guessed.filter_map(|failures| Some((failures.account?, failures.guesses)))

@@ -1,4 +1,5 @@
-//! Floods: failures that cost work but are no new guesses, such as one wrong password repeated in a loop.
+//! Flood detection for failures that consume resources without counting as new guesses, such as one wrong password
+//! retried in a loop.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -8,10 +9,11 @@ use jiff::Timestamp;
 use super::{Attempt, Lockout, LoginSource, is_exempt};
 use crate::Settings;
 
-/// Failures at one account within [`WINDOW`] are a flood from this many times `failures_per_account`.
+/// Number of failures for one account within [`WINDOW`] that constitutes a flood, as a multiple of
+/// `failures_per_account`.
 const FLOOD_FACTOR: u32 = 3;
 const WINDOW: Duration = Duration::from_secs(60);
-/// Time for which a flood is throttled and reported.
+/// How long a flood stays throttled and reported.
 const FLOOD_TIME: Duration = Duration::from_secs(600);
 
 impl Lockout {
@@ -32,7 +34,7 @@ impl Lockout {
         }
     }
 
-    /// Number of further guesses at the account from this address before they are delayed.
+    /// Returns how many more guesses the IP address can make for the account before being delayed.
     pub(crate) fn guesses_left(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> u32 {
         if self.is_flooded(attempt, now, settings) {
             return 0;
@@ -50,18 +52,18 @@ impl Lockout {
             .is_some_and(|failures| *failures >= threshold(settings))
     }
 
-    /// Reports an address to administrators.
+    /// Marks `source` as flooding so that it is reported to administrators.
     pub(crate) fn note_flood(&self, source: LoginSource, now: Timestamp) {
         let mut memory = self.memory.lock();
         let is_new = memory.floods.get(&source, now).is_none();
         memory.floods.replace(source, (), now, now + FLOOD_TIME);
         drop(memory);
         if is_new {
-            tracing::warn!(target: "auth", address = %source.network, login = %source.kind, "login flood; attempts from this address are throttled");
+            tracing::warn!(target: "auth", address = %source.network, login = %source.kind, "login flood detected; throttling attempts from this IP address");
         }
     }
 
-    /// The address of the most recent flood.
+    /// Returns the IP address that flooded most recently.
     pub(crate) fn flooding_address(&self, now: Timestamp) -> Option<IpAddr> {
         let floods = self.memory.lock().floods.to_vec(now);
         let (source, (), _) = floods.into_iter().max_by_key(|(_, (), until)| *until)?;

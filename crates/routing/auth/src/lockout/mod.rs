@@ -1,35 +1,37 @@
-//! Limits on password guessing.
+//! Brute-force protection for logins.
 //!
-//! Failed logins are counted for the address that they come from, and there for each account. The limits are settings:
+//! Invariant: failures from one IP address never affect another. Accounts themselves are never locked, since that would
+//! let an attacker lock out their owners (XEP-0205 §4.2).
 //!
-//! | from one address, within the time window | effect |
+//! Failed logins are counted per IP address and, within that, per account. The thresholds are configurable:
+//!
+//! | From one IP address, within the time window | Effect |
 //! |---|---|
-//! | the same wrong password at an account again | counts as one guess; rapid repeats are delayed (`floods`) |
-//! | `failures_per_account` different wrong passwords at one account | further tries at it take turns, each with a delay |
-//! | ten times as many | the account is blocked for this address |
-//! | failures at `failures_per_address` different accounts | all accounts are blocked for this address |
+//! | The same wrong password repeated for an account | Counts once; rapid repeats are delayed (`floods`) |
+//! | `failures_per_account` distinct wrong passwords for an account | Further attempts are serialized and delayed |
+//! | Ten times as many | The IP address is blocked for that account |
+//! | Failures for `failures_per_address` distinct accounts | The IP address is blocked for all accounts |
 //!
-//! A blocked address cannot log in until the time window ends. But an account that has logged in from there before is
-//! never blocked there. So somebody who guesses in an office keeps nobody else in that office out.
+//! A block lasts until the window expires. It never applies to an account that has logged in from the IP address before
+//! (a *known address*), so an attacker in an office cannot lock out their colleagues.
 //!
-//! On the day of a move, nobody has logged in from the office yet, and many clients have an old password. So some accounts
-//! are *excused*: they do not count against the address. The limits on guesses at each of them still hold.
+//! SCRAM does not reveal the attempted password, so all SCRAM failures on one stream count as a single guess.
 //!
-//! | excused accounts of one address | for |
-//! |---|---|
-//! | four times `failures_per_address` | new accounts from an import or a directory, until their first login |
-//! | one for every four known users who have logged in from there | any account |
+//! # Excused accounts
 //!
-//! A known user has an account that an administrator answers for. So registering accounts earns an attacker nothing.
+//! Right after a migration, an office's IP address is not yet known and many clients have a stale password. Some
+//! accounts are therefore *excused*: they do not count toward the per-IP threshold, although the per-account limits
+//! still apply. Each IP address is excused for:
 //!
-//! Failures from one address have no effect on other addresses. An account itself is never locked, because then anybody
-//! could lock its owner out (XEP-0205 §4.2).
+//! - up to four times `failures_per_address` *migrating* accounts, which were recently imported or provisioned by a
+//!   backend and have not logged in yet;
+//! - one account of any kind for every four known users who have logged in from it. Only accounts that an administrator
+//!   vouches for count as known users, so an attacker gains nothing by registering accounts.
 //!
-//! With SCRAM, the server does not see the wrong password. Then all failures on one stream count once.
+//! # Clustering
 //!
-//! Each node counts for itself at once. In a cluster, the shared counts of all nodes follow a moment later
-//! ([`SharedFailures`]), and the higher count applies. Known addresses are not shared: each node learns them from its
-//! own logins.
+//! Each node updates its local counts immediately. Cluster-wide counts follow asynchronously ([`SharedFailures`]), and
+//! the higher of the two applies. Known addresses are not shared; each node learns them from the logins it handles.
 
 mod failures;
 mod floods;
@@ -53,31 +55,31 @@ pub use failures::{CountedLogin, Outcome, SharedFailures, SourceFailures};
 pub use source::{LoginKind, LoginSource};
 use table::Table;
 
-/// Maximum number of sources with failures. Under attack they take up to 20 megabytes, otherwise next to nothing.
+/// Maximum number of sources tracked. They use up to 20 MB under attack, and negligible memory otherwise.
 const SOURCES_MAX: usize = 16_384;
-/// Maximum number of known addresses of all accounts, a few megabytes.
+/// Maximum number of known (account, IP address) pairs, which use a few megabytes.
 const KNOWN_ADDRESSES_MAX: usize = 65_536;
-/// Time without a login after which an address is no longer known to an account.
+/// How long an IP address stays known for an account after its last login.
 const KNOWN_ADDRESS_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Delay that each further guess adds to the tries at an account.
+/// Additional delay for each guess beyond the per-account threshold.
 const DELAY_STEP: Duration = Duration::from_millis(500);
-/// Tries at one account that may wait for their turn. Further ones are refused.
+/// Maximum number of delayed attempts that can queue for one account before further ones are rejected.
 const TURNS_MAX: u32 = 3;
-/// Failures at one account from one address are logged once in this interval.
+/// Minimum interval between logged failures for the same account and IP address.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// An account is blocked for an address after this many times `failures_per_account`.
+/// Multiple of `failures_per_account` at which an IP address is blocked for the account.
 const BLOCK_FACTOR: u32 = 10;
-/// Accounts that are moving in are excused up to this many times `failures_per_address`.
+/// Number of migrating accounts that are excused, as a multiple of `failures_per_address`.
 const MOVING_IN_FACTOR: u32 = 4;
-/// Known users who earn their address one excused account.
+/// Number of known users required for each additional excused account.
 const USERS_PER_EXCUSE: u32 = 4;
 
 pub(crate) const FAILED_ACCOUNTS: Limit = Limit {
     name: "auth_failed_accounts",
-    subject: "Accounts with failed logins, except those that are excused",
+    subject: "Accounts with failed logins, not counting excused accounts",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
-    excess: "Accounts that have not logged in from there before are refused, until the time window ends.",
+    excess: "Accounts with no previous login from the IP address are rejected until the time window expires.",
 };
 
 pub(crate) const GUESSES: Limit = Limit {
@@ -88,31 +90,31 @@ pub(crate) const GUESSES: Limit = Limit {
         "account, from one IP address",
         Bound::Property("lockout.failures_per_account"),
     )],
-    excess: "Further tries are delayed. After ten times as many, they are refused. Repeats of one password are \
-             delayed after three times as many in a minute.",
+    excess: "Further attempts are delayed, and are rejected at ten times the limit. Repeats of the same password are \
+         delayed once they reach three times the limit within a minute.",
 };
 
-/// Hash of an account's name, the same on every node. The account does not have to exist.
+/// Keyed hash of an account name, identical on every node. The account need not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Target(u64);
 
-/// A login that is in progress: the account, and where the login comes from.
+/// The source and target account of a login attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Attempt {
     pub(crate) source: LoginSource,
     pub(crate) target: Target,
 }
 
-/// Difference between a new guess and a repeated one.
+/// Identifies a guess so that repeats are only counted once.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Guess<'a> {
-    /// The wrong password, or another secret.
+    /// The attempted password or other secret.
     Secret(&'a str),
-    /// The stream, because the password is not known.
+    /// The client's socket address, used when the mechanism does not reveal the password.
     Stream(SocketAddr),
 }
 
-/// Failed logins, and the known addresses of each account.
+/// Tracks failed logins and each account's known IP addresses.
 pub(crate) struct Lockout {
     secret: Vec<u8>,
     memory: Mutex<Memory>,
@@ -121,43 +123,44 @@ pub(crate) struct Lockout {
 
 struct Memory {
     sources: Table<LoginSource, SourceFailures>,
-    /// Time at which the last turn at an account ends, while others wait.
+    /// When the last queued attempt's delay ends.
     turns: Table<Attempt, Timestamp>,
     /// Number of recent failures, including repeats.
     recent: Table<Attempt, u32>,
+    /// Sources currently reported as flooding.
     floods: Table<LoginSource, ()>,
-    /// Failures that were logged a moment ago.
+    /// Attempts logged within the last `LOG_INTERVAL`.
     logged: Table<Attempt, ()>,
     known_addresses: Table<(Target, IpAddr), ()>,
     /// Number of known users who have logged in from each source.
     known_users: Table<LoginSource, u32>,
 }
 
-/// Limits that a failed login has just reached.
+/// The thresholds that a failed login has just crossed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Alarm {
-    /// The address is now blocked.
+    /// The IP address is now blocked.
     pub(crate) is_address_blocked: bool,
-    /// Tries at the account from this address are now delayed.
+    /// Attempts on the account from this IP address are now delayed.
     pub(crate) is_account_delayed: bool,
 }
 
-/// An address with limits after failed logins.
+/// An IP address that is blocked or throttled after failed logins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitedSource {
-    /// The address, and what it logs in to.
+    /// The IP address and login kind.
     pub source: LoginSource,
-    /// Whether the address is blocked for all accounts that have not logged in from there before.
+    /// Whether the IP address is blocked for all accounts with no previous login from it.
     pub is_blocked: bool,
-    /// Number of different accounts with failed logins.
+    /// Number of distinct accounts with failed logins.
     pub accounts: u32,
-    /// Accounts at which tries from this address are delayed or blocked, with the number of different guesses.
+    /// Accounts for which this IP address is delayed or blocked, each with its number of distinct guesses.
     pub guessed: Vec<(AccountId, u32)>,
-    /// End of the limits.
+    /// When the restrictions expire.
     pub until: Timestamp,
 }
 
-/// The higher counts of this node and of all nodes together.
+/// Effective failure counts: the maximum of the local and cluster-wide values.
 #[derive(Debug, Clone, Copy, Default)]
 struct Counts {
     accounts: u32,
@@ -175,7 +178,7 @@ impl Counts {
 }
 
 impl Lockout {
-    /// `secret` is the same on all nodes of a deployment.
+    /// Creates an empty tracker. `secret` must be the same on all nodes.
     pub(crate) fn new(secret: Vec<u8>) -> Self {
         Self {
             secret,
@@ -192,18 +195,18 @@ impl Lockout {
         }
     }
 
-    /// Shares the counts with other nodes from now on.
+    /// Starts sharing counts with peers.
     pub(crate) fn share(&self, shared: Arc<dyn SharedFailures>) {
-        // It is set once per process; a second call has no effect.
+        // Only the first call has any effect.
         let _ = self.shared.set(shared);
     }
 
-    /// Hashes an account's name. The account does not have to exist.
+    /// Hashes an account name. The account need not exist.
     pub(crate) fn target(&self, host: &str, username: &str) -> Target {
         Target(self.hash(&[b"lockout\0", host.as_bytes(), b"\0", username.as_bytes()]))
     }
 
-    /// Returns `true` if the address had failures at too many accounts.
+    /// Returns `true` if `source` has failed logins against too many accounts.
     pub(crate) fn is_address_blocked(&self, source: LoginSource, now: Timestamp, settings: &Settings) -> bool {
         let here = self
             .memory
@@ -215,7 +218,7 @@ impl Lockout {
         accounts >= settings.failures_per_address && !is_exempt(source, settings)
     }
 
-    /// Returns `true` if the account is blocked for this address.
+    /// Returns `true` if the attempt's IP address is blocked for its target account.
     pub(crate) fn is_blocked(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> bool {
         let Counts { accounts, guesses } = self.counts(attempt, now);
         let is_over_limit = accounts >= settings.failures_per_address
@@ -225,14 +228,14 @@ impl Lockout {
             && !self.is_known_address(attempt.target, attempt.source.network, now)
     }
 
-    /// Returns `true` if the account had a successful login from this address before.
+    /// Returns `true` if the account has logged in from `address` before.
     pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: Timestamp) -> bool {
         let known = (target, client_network(address));
         self.memory.lock().known_addresses.get(&known, now).is_some()
     }
 
-    /// Reserves the next turn at an account. Returns the delay until then: zero, unless the account was guessed at from
-    /// this address. `None`: too many others wait.
+    /// Queues an attempt and returns how long it must wait, which is zero unless the IP address is throttled for the
+    /// account. Returns `None` if too many attempts are already queued.
     pub(crate) fn reserve_turn(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> Option<Duration> {
         let guesses = self.counts(attempt, now).guesses;
         let excess = guesses.saturating_add(1).saturating_sub(settings.failures_per_account);
@@ -241,6 +244,7 @@ impl Lockout {
         if delay.is_zero() {
             return Some(delay);
         }
+
         let mut memory = self.memory.lock();
         let begins = memory.turns.get(&attempt, now).copied().unwrap_or(now);
         if begins >= now + delay * TURNS_MAX {
@@ -251,7 +255,7 @@ impl Lockout {
         Some(Duration::try_from(turn.duration_since(now)).unwrap_or_default())
     }
 
-    /// Counts a failed login. `account` is `None` if there is no such account.
+    /// Records a failed login. `account` is `None` if the account does not exist.
     pub(crate) fn record_failure(
         &self,
         attempt: Attempt,
@@ -263,7 +267,7 @@ impl Lockout {
         self.record_failed_login(attempt, (account, false), guess, now, settings)
     }
 
-    /// Like [`Self::record_failure`], for an account that may be moving in.
+    /// Like [`Self::record_failure`], for an account that may be migrating.
     pub(crate) fn record_failed_login(
         &self,
         attempt: Attempt,
@@ -287,6 +291,7 @@ impl Lockout {
             },
             until: storage::later(now, settings.failure_window),
         };
+
         let mut shared = self.shared(attempt.source);
         let (before, after) = {
             let mut memory = self.memory.lock();
@@ -297,6 +302,7 @@ impl Lockout {
             (before, Counts::of([here, &shared], attempt.target))
         };
         self.record(login);
+
         let has_reached = |before: u32, after: u32, limit: u32| before < limit && after >= limit;
         Alarm {
             is_address_blocked: has_reached(before.accounts, after.accounts, settings.failures_per_address)
@@ -305,9 +311,9 @@ impl Lockout {
         }
     }
 
-    /// Counts a known user for an address, once. Call it before [`Self::record_success`].
+    /// Credits the IP address with a known user, once per account. Must be called before [`Self::record_success`].
     pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: Timestamp) {
-        // Only chat clients keep trying an old password.
+        // Only XMPP clients keep retrying a stale password.
         if source.kind != LoginKind::Xmpp {
             return;
         }
@@ -320,9 +326,9 @@ impl Lockout {
             .replace(source, users.saturating_add(is_new.into()), now, until);
     }
 
-    /// Records a successful login. Removes this address's failures at the same account: they were typing errors.
-    /// Failures at other accounts stay; otherwise attackers could reset their count by logging in to an account of their
-    /// own.
+    /// Records a successful login and clears the IP address's failures for that account, treating them as typos.
+    ///
+    /// Failures for other accounts are kept, or attackers could reset their count by logging in to their own account.
     pub(crate) fn record_success(&self, attempt: Attempt, now: Timestamp) {
         let Attempt { source, target } = attempt;
         let login = CountedLogin {
@@ -342,13 +348,13 @@ impl Lockout {
             storage::later(now, KNOWN_ADDRESS_LIFETIME),
         );
         drop(memory);
-        // If the other nodes count no failures at this account, there is nothing to remove.
+        // Only notify peers if the shared counts have failures to clear.
         if self.shared(source).guesses(target.0) > 0 {
             self.record(login);
         }
     }
 
-    /// All addresses that are blocked, flooding, or delayed at some account.
+    /// Returns every source that is blocked, flooding, or delayed for at least one account.
     pub(crate) fn limited_sources(&self, now: Timestamp, settings: &Settings) -> Vec<LimitedSource> {
         let mut all: BTreeMap<LoginSource, (SourceFailures, Timestamp)> = BTreeMap::new();
         let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
@@ -359,12 +365,14 @@ impl Lockout {
                 *kept = (failures, until);
             }
         }
+
         let floods = self.memory.lock().floods.to_vec(now);
         let mut flooding = BTreeSet::new();
         for (source, (), until) in floods {
             all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
             flooding.insert(source);
         }
+
         let limited = all.into_iter().map(|(source, (failures, until))| LimitedSource {
             source,
             is_blocked: failures.accounts() >= settings.failures_per_address,
@@ -381,7 +389,7 @@ impl Lockout {
             .collect()
     }
 
-    /// Returns `true` if a failure is to be logged, and counts it as logged.
+    /// Rate-limits failure logging. Returns `true` if this failure should be logged.
     pub(crate) fn mark_logged(&self, attempt: Attempt, now: Timestamp) -> bool {
         let mut memory = self.memory.lock();
         let is_new = memory.logged.get(&attempt, now).is_none();
@@ -392,7 +400,7 @@ impl Lockout {
         is_new
     }
 
-    /// Forgets the failures that this node has counted from an address, or all.
+    /// Clears this node's failure counts for `address`, or all of them if it is `None`.
     pub(crate) fn forget(&self, address: Option<IpAddr>) {
         let network = address.map(client_network);
         let is_kept = |source: &LoginSource| network.is_some_and(|network| source.network != network);
@@ -422,25 +430,25 @@ impl Lockout {
         }
     }
 
-    /// Short hash of a guess at an account. It is never 0, which means that there is none.
+    /// Returns a short hash of a guess. The result is never 0, which marks an empty slot.
     fn hash_of_guess(&self, Target(target): Target, guess: Guess<'_>) -> u32 {
         let target = target.to_be_bytes();
         let hash = match guess {
             Guess::Secret(secret) => self.hash(&[b"guess\0", &target, secret.as_bytes()]),
             Guess::Stream(client) => self.hash(&[b"stream\0", &target, client.to_string().as_bytes()]),
         };
-        u32::try_from(hash >> 32).expect("32 of 64 bits are left").max(1)
+        u32::try_from(hash >> 32).expect("the upper half of a u64 fits in a u32").max(1)
     }
 
     fn hash(&self, parts: &[&[u8]]) -> u64 {
         let hash = Hash::Sha256.hmac(&self.secret, parts);
-        let (first, _) = hash.split_first_chunk().expect("a hash has 32 bytes");
+        let (first, _) = hash.split_first_chunk().expect("SHA-256 output is 32 bytes");
         u64::from_be_bytes(*first)
     }
 }
 
 pub(crate) fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
-    // An IPv6 network that is smaller than a /64 exempts all of that: its addresses are counted together.
+    // IPv6 addresses are counted per /64, so exempting a smaller network exempts its whole /64.
     let covers = |network: &Network| {
         network.contains(source.network) || client_network(*network.addresses().start()) == source.network
     };

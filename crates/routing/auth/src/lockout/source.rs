@@ -1,4 +1,4 @@
-//! Sources of logins, as they are counted.
+//! The keys under which failed logins are counted.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,21 +6,21 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use transport::client_network;
 
-/// Kind of a login. Failed logins are counted for each kind separately.
+/// The interface that a client logs in to. Failed logins are counted separately for each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LoginKind {
     /// A client stream.
     Xmpp,
-    /// The web console.
+    /// The admin console.
     Console,
     /// The REST API.
     Api,
 }
 
-/// The address of a client, and what it logs in to.
+/// A client's network, combined with the interface it logs in to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LoginSource {
-    /// Kind of the login.
+    /// The interface that the client logs in to.
     pub kind: LoginKind,
     /// An IPv4 address, or the first address of an IPv6 /64.
     pub network: IpAddr,
@@ -42,7 +42,7 @@ impl fmt::Display for LoginKind {
 }
 
 impl LoginSource {
-    /// The source for a client with this address.
+    /// Creates the source for a client at `address`, truncating IPv6 addresses to their /64.
     #[must_use]
     pub fn new(kind: LoginKind, address: IpAddr) -> Self {
         Self {

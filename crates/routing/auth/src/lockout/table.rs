@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// Minimum interval between searches of a full table for expired entries.
+/// Minimum interval between expiry sweeps of a full table.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds at most `capacity` entries, each with its own expiry time.
@@ -49,7 +49,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
             .map(|entry| &mut entry.value)
     }
 
-    /// The entry, created if missing. An existing entry keeps its expiry time.
+    /// Returns the value for `key`, inserting the default if it is absent. An existing entry keeps its expiry time.
     pub(super) fn entry(&mut self, key: K, now: Timestamp, expires_at: Timestamp) -> &mut V {
         if self.get(&key, now).is_none() {
             self.replace(key, V::default(), now, expires_at);
@@ -57,7 +57,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
         &mut self
             .entries
             .get_mut(&key)
-            .expect("it existed or was just inserted")
+            .expect("the entry existed or was just inserted")
             .value
     }
 
@@ -69,7 +69,7 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
         self.entries.insert(key, Entry { value, expires_at });
     }
 
-    /// All entries that have not expired, each with its expiry time.
+    /// Returns all unexpired entries with their expiry times.
     pub(super) fn to_vec(&self, now: Timestamp) -> Vec<(K, V, Timestamp)>
     where
         V: Clone,
@@ -80,12 +80,11 @@ impl<K: Hash + Eq + Copy, V: Default> Table<K, V> {
             .collect()
     }
 
-    /// Removes all other entries.
     pub(super) fn retain(&mut self, is_kept: impl Fn(&K) -> bool) {
         self.entries.retain(|key, _| is_kept(key));
     }
 
-    /// Removes expired entries. If there are none, removes an arbitrary entry; the random hash order makes the choice
+    /// Removes expired entries or, failing that, an arbitrary one. The randomized hasher makes the choice
     /// unpredictable.
     fn make_room(&mut self, now: Timestamp) {
         if now >= self.swept_at + SWEEP_INTERVAL {
@@ -121,7 +120,7 @@ mod tests {
         assert_eq!(
             table.get(&1, time(100)),
             None,
-            "the second failure did not change the expiry time"
+            "updating an entry must not extend its expiry time"
         );
         *table.entry(1, time(100), time(200)) += 1;
         assert_eq!(table.get(&1, time(199)), Some(&1));

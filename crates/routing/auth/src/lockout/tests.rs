@@ -26,21 +26,21 @@ impl World {
         }
     }
 
-    /// A wrong password.
+    /// Records one wrong password.
     fn guess(&self, name: &str, from: &str, password: &str) -> Alarm {
         let (attempt, guess) = (self.attempt(name, from), Guess::Secret(password));
         self.lockout
             .record_failure(attempt, None, guess, self.now, &self.settings)
     }
 
-    /// Wrong passwords at this number of different accounts.
+    /// Records a wrong password for each of `count` accounts.
     fn guess_accounts(&self, count: u32, from: &str) {
         for account in 0..count {
             self.guess(&format!("user{account}"), from, "guess");
         }
     }
 
-    /// Different wrong passwords at one account.
+    /// Records `count` distinct wrong passwords for one account.
     fn guess_passwords(&self, count: u32, name: &str, from: &str) {
         for password in 0..count {
             self.guess(name, from, &password.to_string());
@@ -56,7 +56,7 @@ impl World {
             .is_blocked(self.attempt(name, from), self.now, &self.settings)
     }
 
-    /// Milliseconds until the next turn.
+    /// Queues an attempt and returns its delay in milliseconds.
     fn turn(&self, name: &str, from: &str) -> Option<u128> {
         let turn = self
             .lockout
@@ -65,7 +65,7 @@ impl World {
     }
 }
 
-/// Each row: what happens at 192.0.2.1, and whether juliet, who has not logged in from there before, is blocked there.
+/// Each case runs a scenario, then checks whether 192.0.2.1 is blocked for Juliet, who has never logged in from it.
 #[test]
 fn an_address_is_blocked_after_failures_at_many_accounts() {
     type Story = fn(&World);
@@ -88,7 +88,7 @@ fn an_address_is_blocked_after_failures_at_many_accounts() {
             false,
         ),
         (
-            "many passwords at one other account",
+            "many passwords for a different account",
             |world| world.guess_passwords(10_000, "romeo", "192.0.2.1"),
             false,
         ),
@@ -101,7 +101,7 @@ fn an_address_is_blocked_after_failures_at_many_accounts() {
             false,
         ),
         (
-            "20 accounts, and a successful login to an account of the attacker",
+            "20 accounts, and a successful login to the attacker's own account",
             |world| {
                 world.guess_accounts(20, "192.0.2.1");
                 world.succeed("mallory", "192.0.2.1");
@@ -115,7 +115,7 @@ fn an_address_is_blocked_after_failures_at_many_accounts() {
         happens(&world);
         assert_eq!(world.is_blocked("juliet", "192.0.2.1"), expected, "{story}");
         let alone = world.is_blocked("juliet", "203.0.113.1");
-        assert!(!alone, "{story}: an address without failures is never blocked");
+        assert!(!alone, "{story}: an IP address without failures must not be blocked");
     }
 }
 
@@ -140,7 +140,7 @@ fn accounts_that_have_logged_in_from_an_address_are_not_blocked_there() {
     world.guess_passwords(1_000, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     assert!(world.is_blocked("romeo", "192.0.2.1"));
-    assert!(world.turn("juliet", "192.0.2.1").unwrap() > 0, "but delayed");
+    assert!(world.turn("juliet", "192.0.2.1").unwrap() > 0, "attempts should still be delayed");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
     world.guess_passwords(9, "juliet", "192.0.2.1");
     assert_eq!(world.turn("juliet", "192.0.2.1"), Some(0));
     assert!(world.guess("juliet", "192.0.2.1", "a tenth").is_account_delayed);
-    // Tries take turns, and few may wait.
+    // Attempts are serialized, and only a few can queue.
     let turns = [(); 5].map(|()| world.turn("juliet", "192.0.2.1"));
     assert_eq!(turns, [Some(500), Some(1_000), Some(1_500), None, None]);
     world.now += Duration::from_millis(1_500);
@@ -161,7 +161,7 @@ fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
     world.guess_passwords(89, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     world.now += Duration::from_secs(60);
-    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(5_000), "the longest delay");
+    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(5_000), "the delay should be capped");
     world.guess_passwords(100, "juliet", "192.0.2.1");
     assert!(world.is_blocked("juliet", "192.0.2.1"));
     assert!(!world.is_blocked("juliet", "192.0.2.2") && !world.is_blocked("romeo", "192.0.2.1"));
@@ -226,7 +226,7 @@ fn an_exemption_takes_effect_at_once() {
         assert!(!world.is_blocked("juliet", from));
         assert_eq!(world.lockout.limited_sources(world.now, &world.settings), []);
         world.settings.exempt_addresses.clear();
-        assert!(world.is_blocked("juliet", from), "and so does its end");
+        assert!(world.is_blocked("juliet", from), "removing the exemption should restore the block");
     }
 }
 
@@ -253,7 +253,7 @@ fn limited_addresses_are_listed_until_they_are_forgotten() {
         until: world.now + HOUR,
     };
     let blocked = expected("192.0.2.1", true, 20, &[]);
-    // The account of 192.0.2.2 that was guessed at does not exist.
+    // 192.0.2.2 targeted a nonexistent account, so its `guessed` list is empty.
     let delayed = expected("192.0.2.3", false, 1, &[(juliet, 12)]);
     let also_blocked = expected("192.0.2.2", true, 20, &[]);
     assert_eq!(listed(), [blocked, also_blocked.clone(), delayed.clone()]);
@@ -278,7 +278,7 @@ fn tables_never_exceed_their_maximum_size() {
     assert_eq!(sizes, [SOURCES_MAX, KNOWN_ADDRESSES_MAX]);
 }
 
-/// Shared counts of two nodes, without delay.
+/// Failure counts that two nodes share synchronously.
 #[derive(Default)]
 struct SharedCounts(Mutex<BTreeMap<LoginSource, SourceFailures>>);
 
@@ -319,7 +319,7 @@ fn failures_at_several_nodes_are_counted_together() {
         other.guess("juliet", "192.0.2.2", &format!("b{password}"));
     }
     assert_eq!(one.turn("juliet", "192.0.2.2"), Some(500));
-    // A success at one node removes the failures at the other.
+    // A success on one node also clears the shared failures recorded by its peer.
     other.succeed("juliet", "192.0.2.2");
     assert_eq!(other.turn("juliet", "192.0.2.2"), Some(0));
 }

@@ -17,7 +17,7 @@ use storage::{Lock, Login};
 use crate::world::{END_POINT, EXPORTER, HOST, PASSWORD, World, address, certified, fast_settings, outcome};
 
 const JULIET: &str = "juliet@example.org";
-/// The controls have their own address, because a login exempts its account from the lockout there.
+/// Control logins use a separate IP address, because a successful login exempts the account from lockout there.
 const OFFICE: &str = "10.0.0.1";
 const OUTSIDE: &str = "192.0.2.1";
 
@@ -49,13 +49,13 @@ async fn every_mechanism_enforces_exactly_its_barriers() {
         for mechanism in Mechanism::ALL {
             let secret = secret_for(&world, mechanism).await;
             if !is_admitted(&world, mechanism, &secret, OFFICE).await {
-                wrong.push(format!("{mechanism} × {barrier:?}: the control was refused"));
+                wrong.push(format!("{mechanism} × {barrier:?}: the control login was rejected"));
             }
             probes.push((mechanism, secret));
         }
 
         let _pending = raise(&world, barrier).await;
-        // Refusals go first, before a successful login can exempt the account from the lockout.
+        // Run expected rejections first, before a successful login can exempt the account from the lockout.
         probes.sort_by_key(|(mechanism, _)| !must_refuse(*mechanism, barrier));
         for (mechanism, secret) in probes {
             let admitted = is_admitted(&world, mechanism, &secret, OUTSIDE).await;
@@ -67,7 +67,7 @@ async fn every_mechanism_enforces_exactly_its_barriers() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// A FAST token if the mechanism needs one, otherwise the password.
+/// Returns a FAST token if the mechanism needs one, and the password otherwise.
 async fn secret_for(world: &World, mechanism: Mechanism) -> String {
     if !matches!(mechanism, Mechanism::HashedToken(_)) {
         return PASSWORD.to_owned();
@@ -200,7 +200,7 @@ impl Sources for Issuer {
     }
 }
 
-/// A rule or a hook that refuses every login.
+/// A rule or hook that rejects every login.
 struct RefuseLogins(Barrier);
 
 #[async_trait]

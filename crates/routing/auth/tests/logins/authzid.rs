@@ -1,4 +1,4 @@
-//! Authorization identities: a client may act only as its own account, in any spelling (item 83 of our checklist).
+//! Authorization identities: a client may only act as its own account, however the JID is spelled (checklist item 83).
 
 use protocol::sasl::FailureCondition;
 

@@ -1,4 +1,4 @@
-//! Account enumeration: responses do not show which accounts exist (item 93 of our checklist).
+//! Account enumeration: responses must not reveal which accounts exist (checklist item 93).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::world::{PASSWORD, World, tls};
 
-/// The challenge for a name, without its nonce.
+/// Returns the SCRAM challenge for `name`, without its nonce.
 async fn challenge(world: &World, mechanism: &str, name: &str) -> String {
     let message = format!("n,,n={name},r=abc");
     let step = world
@@ -17,13 +17,13 @@ async fn challenge(world: &World, mechanism: &str, name: &str) -> String {
         .start(&tls(), mechanism, Some(message.as_bytes()))
         .await;
     let Step::Challenge(challenge, _) = step else {
-        panic!("{name} gets a challenge")
+        panic!("expected a challenge for {name}")
     };
     let challenge = String::from_utf8(challenge).unwrap();
     challenge.split_once(',').unwrap().1.to_owned()
 }
 
-/// The challenge with its salt replaced by the salt's length.
+/// Replaces the salt in a challenge with its length.
 fn shape(challenge: &str) -> String {
     let (salt, rest) = challenge.split_once(',').unwrap();
     format!("{} {rest}", salt.len())
@@ -40,7 +40,7 @@ async fn a_missing_account_gets_a_challenge_like_an_existing_one() {
             assert_eq!(
                 fake,
                 challenge(&world, mechanism, name).await,
-                "{name} always has the same salt"
+                "the salt for {name} should be stable"
             );
         }
         let salts = [
@@ -117,14 +117,14 @@ async fn accounts_made_just_before_the_iteration_count_changes_look_like_missing
     }
     set_iterations(40);
     let is_due = timeout(Duration::from_secs(20), world.authenticator.iterations_changed()).await;
-    assert!(is_due.is_ok(), "the counts are read again at once");
+    assert!(is_due.is_ok(), "changing the iteration count should trigger an immediate refresh");
     world.authenticator.refresh_fake_credentials().await.unwrap();
     let real = shape(&challenge(&world, "SCRAM-SHA-1", "tybalt").await);
     let missing = missing(&world).await;
     assert!(missing.iter().any(|challenge| shape(challenge) == real), "{missing:?}");
 }
 
-/// Challenges for fifty accounts that do not exist.
+/// Returns the challenges for 50 nonexistent accounts.
 async fn missing(world: &World) -> Vec<String> {
     let mut challenges = Vec::new();
     for number in 0..50 {

@@ -1,5 +1,4 @@
-//! Password guessing: limits per address, and delays for accounts that are guessed at (items 81, 82 and 95 of our
-//! checklist).
+//! Brute-force protection: per-IP blocks and per-account delays (checklist items 81, 82 and 95).
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ fn from(text: &str) -> ConnectionInfo {
     }
 }
 
-/// Another connection from the same address.
+/// Returns a new connection from the same IP address.
 fn reconnected(connection: &ConnectionInfo, port: u16) -> ConnectionInfo {
     ConnectionInfo {
         port,
@@ -48,13 +47,13 @@ async fn guesses_at_twenty_accounts_block_their_address_and_nobody_else() {
         assert_eq!(summary(&outcome), NOT_AUTHORIZED, "guess {guess}");
     }
     assert!(world.is_blocked(&office));
-    // From there, even the correct password is refused, with every mechanism.
+    // Every mechanism now rejects even the correct password from this IP address.
     assert_eq!(
         summary(&world.scram(&office, "SCRAM-SHA-256", "juliet", PASSWORD).await),
         TEMPORARY
     );
     assert_eq!(summary(&world.plain(&office, "", "juliet", PASSWORD).await), TEMPORARY);
-    // But whoever has logged in from there before can do so again. A wrong password does not show that.
+    // Accounts with a previous login from it are exempt, but a wrong password must not reveal that.
     for (password, expected) in [("guess", TEMPORARY), (ROMEOS_PASSWORD, Ok("romeo@example.org"))] {
         let scram = world.scram(&office, "SCRAM-SHA-256", "romeo", password).await;
         assert_eq!(summary(&scram), expected);
@@ -108,7 +107,7 @@ async fn a_login_that_started_before_its_address_was_blocked_is_refused() {
         .start(&tls(), "SCRAM-SHA-256", Some(client.first().as_bytes()))
         .await;
     let Step::Challenge(challenge, exchange) = step else {
-        panic!("a challenge comes")
+        panic!("expected a challenge")
     };
     assert_eq!(
         summary(&world.scram(&tls(), "SCRAM-SHA-256", "juliet", "wrong").await),
@@ -123,7 +122,7 @@ async fn a_login_that_started_before_its_address_was_blocked_is_refused() {
     );
 }
 
-/// Duration of the last step of a login. The paused tokio clock jumps to the next timer when no task is ready.
+/// Measures the final step of a login. While paused, the Tokio clock jumps to the next timer when no task is ready.
 async fn duration_of_login(world: &World, from: &ConnectionInfo, password: &str) -> Duration {
     let client = protocol::sasl::scram::Client::new(protocol::sasl::scram::Hash::Sha256, "juliet", "abc");
     let step = world
@@ -131,7 +130,7 @@ async fn duration_of_login(world: &World, from: &ConnectionInfo, password: &str)
         .start(from, "SCRAM-SHA-256", Some(client.first().as_bytes()))
         .await;
     let Step::Challenge(challenge, exchange) = step else {
-        panic!("a challenge comes")
+        panic!("expected a challenge")
     };
     let (last, _) = client
         .answer(std::str::from_utf8(&challenge).unwrap(), password)
@@ -144,7 +143,7 @@ async fn duration_of_login(world: &World, from: &ConnectionInfo, password: &str)
     elapsed
 }
 
-/// Whole milliseconds, the resolution of tokio's timers.
+/// Truncates to whole milliseconds, the resolution of Tokio's timers.
 fn millis(duration: Duration) -> u128 {
     duration.as_millis()
 }
@@ -167,9 +166,9 @@ async fn guesses_at_one_account_are_delayed_but_its_owner_elsewhere_is_not() {
     assert!(500 <= durations[0] && durations.is_sorted(), "{durations:?}");
     assert!(
         durations[1] < durations[2],
-        "a correct guess is delayed as well, so that the time shows nothing: {durations:?}"
+        "a correct guess must also be delayed, so that timing reveals nothing: {durations:?}"
     );
-    // The owner has never logged in from this address before.
+    // The owner is not delayed, even from an IP address they have never used.
     assert_eq!(millis(duration_of_login(&world, &from("192.0.2.1"), PASSWORD).await), 0);
     let others = world.scram(&attacker, "SCRAM-SHA-256", "romeo", ROMEOS_PASSWORD).await;
     assert!(others.is_ok());
@@ -204,5 +203,5 @@ async fn a_flood_of_plain_logins_does_not_stop_scram() {
     let count = |expected| outcomes.iter().filter(|outcome| summary(outcome) == expected).count();
     let (served, refused) = (count(Ok("juliet@example.org")), count(TEMPORARY));
     assert_eq!(served + refused, 200);
-    assert!(served >= 1 && refused >= 1, "{served} served, {refused} refused");
+    assert!(served >= 1 && refused >= 1, "{served} served, {refused} rejected");
 }

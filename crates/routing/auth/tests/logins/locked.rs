@@ -1,4 +1,4 @@
-//! Locked accounts: only a client with the correct password learns of the lock (item 96 of our checklist).
+//! Locked accounts: a lock is only disclosed to clients with the correct password (checklist item 96).
 
 use protocol::sasl::FailureCondition;
 use storage::{Clock as _, Lock};
@@ -68,5 +68,5 @@ async fn a_deleted_account_looks_like_a_missing_one() {
     let again = world.account(world.host, "juliet", PASSWORD).await;
     let login = world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await.unwrap();
     assert_eq!(login.account_id, Some(again));
-    assert_ne!(again, world.juliet, "a new account with the same name has a new id");
+    assert_ne!(again, world.juliet, "a recreated account should get a new ID");
 }

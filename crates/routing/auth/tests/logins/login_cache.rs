@@ -1,4 +1,4 @@
-//! Login cache: never accepts a login that the database would refuse, and does not show which accounts exist.
+//! The login cache must neither accept a login that the database would reject nor reveal which accounts exist.
 
 use auth::ConnectionInfo;
 use protocol::sasl::FailureCondition;
@@ -6,7 +6,7 @@ use storage::Lock;
 
 use crate::world::{HOST, PASSWORD, World, address, summary, tls};
 
-/// Logs in from an address and returns the JID or the failure condition.
+/// Logs in from an IP address and returns the JID or the failure condition.
 async fn log_in(world: &World, from: &str, name: &str, password: &str) -> Result<String, FailureCondition> {
     let connection = ConnectionInfo {
         address: address(from),
@@ -24,8 +24,8 @@ async fn cached_logins_work_without_the_database_only_from_known_addresses() {
     log_in(&world, "192.0.2.1", "juliet", PASSWORD).await.unwrap();
     let wrong = log_in(&world, "192.0.2.1", "juliet", "a guess").await;
     assert_eq!(wrong, Err(FailureCondition::NotAuthorized));
-    // A cached lookup is faster, which could show that an account exists. All others must query the database, which is
-    // closed here.
+    // Cached lookups are faster, which could reveal that an account exists. All other clients must therefore query the
+    // database, which is now closed.
     for (from, name) in [
         ("192.0.2.2", "juliet"),
         ("192.0.2.2", "romeo"),

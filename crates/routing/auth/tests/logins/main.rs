@@ -1,4 +1,4 @@
-//! Login tests: every mechanism, with correct and hostile clients, against a real in-memory database.
+//! Login tests for every mechanism, with well-behaved and hostile clients, against a real in-memory database.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod admission;

@@ -1,4 +1,4 @@
-//! Correct and wrong credentials with every mechanism.
+//! Valid and invalid credentials for every mechanism.
 
 use auth::{ConnectionInfo, Settings, Step};
 use protocol::sasl::{FailureCondition, Mechanism, scram::Hash};
@@ -27,7 +27,7 @@ async fn scram_accepts_only_the_correct_password() {
             ("%", PASSWORD, NOT_AUTHORIZED),
             ("' OR 1=1 --", PASSWORD, NOT_AUTHORIZED),
         ] {
-            // A new deployment for each wrong guess, so that failures do not block the address.
+            // Use a fresh fixture for each wrong guess, so that the failures do not block the IP address.
             let world = if expected.is_err() { &World::new().await } else { &world };
             let outcome = world.scram(&tls(), mechanism, user, password).await;
             assert_eq!(summary(&outcome), expected, "{mechanism} {user:?} {password:?}");
@@ -104,7 +104,7 @@ async fn scram_challenge_contains_the_hash_of_the_offered_mechanisms() {
     ] {
         let step = world.authenticator.start(&connection, mechanism, Some(message)).await;
         let Step::Challenge(challenge, _) = step else {
-            panic!("a challenge comes")
+            panic!("expected a challenge")
         };
         let hash = if mechanism.contains("256") {
             Hash::Sha256
@@ -127,7 +127,7 @@ async fn every_challenge_has_a_new_nonce() {
             .start(&tls(), "SCRAM-SHA-256", Some(b"n,,n=juliet,r=abc"))
             .await;
         let Step::Challenge(challenge, _) = step else {
-            panic!("a challenge comes")
+            panic!("expected a challenge")
         };
         let challenge = String::from_utf8(challenge).unwrap();
         let nonce = challenge
@@ -281,11 +281,11 @@ async fn without_initial_response_the_server_sends_an_empty_challenge() {
     .await;
     let connection = certified(&["juliet@example.org"]);
     let guest = outcome(world.authenticator.start(&connection, "ANONYMOUS", None).await);
-    assert_eq!(guest.unwrap().account_id, None, "except to a guest (XEP-0175 §3)");
+    assert_eq!(guest.unwrap().account_id, None, "ANONYMOUS should succeed without a challenge (XEP-0175 §3)");
     for (mechanism, message) in [("PLAIN", format!("\0juliet\0{PASSWORD}")), ("EXTERNAL", String::new())] {
         let step = world.authenticator.start(&connection, mechanism, None).await;
         let Step::Challenge(challenge, exchange) = step else {
-            panic!("{mechanism} asks")
+            panic!("expected a challenge for {mechanism}")
         };
         assert!(challenge.is_empty());
         let authenticated = outcome(exchange.respond(message.as_bytes()).await).unwrap();
@@ -293,7 +293,7 @@ async fn without_initial_response_the_server_sends_an_empty_challenge() {
     }
     let step = world.authenticator.start(&connection, "SCRAM-SHA-256", None).await;
     let Step::Challenge(_, exchange) = step else {
-        panic!("SCRAM asks")
+        panic!("expected a challenge for SCRAM")
     };
     let step = exchange.respond(b"n,,n=juliet,r=abc").await;
     assert!(matches!(step, Step::Challenge(challenge, _) if challenge.starts_with(b"r=abc")));

@@ -1,11 +1,11 @@
-//! Offered mechanisms: a connection accepts exactly what was offered on it (items 74, 89 of our checklist).
+//! A connection accepts exactly the mechanisms that were offered on it (checklist items 74 and 89).
 
 use auth::{ConnectionInfo, Settings, TokenUse};
 use protocol::sasl::{FailureCondition, Mechanism};
 
 use crate::world::{World, certified, clear, fast_settings, outcome, tls};
 
-/// The offered mechanisms; token mechanisms are in brackets.
+/// Formats the offered mechanisms, with token mechanisms in brackets.
 fn offered(world: &World, connection: &ConnectionInfo) -> String {
     let names = |mechanisms: Vec<Mechanism>| {
         mechanisms
@@ -18,8 +18,8 @@ fn offered(world: &World, connection: &ConnectionInfo) -> String {
     format!("{} [{tokens}]", names(world.authenticator.offered(connection)))
 }
 
-/// Tries every mechanism, with and without a token. Those that were not offered must fail with `invalid-mechanism`; the
-/// others must not.
+/// Tries every mechanism with and without a token, and asserts that exactly the unoffered ones fail with
+/// `invalid-mechanism`.
 async fn check(settings: Settings, connection: &ConnectionInfo, expected: &str) {
     let world = World::with(settings).await;
     assert_eq!(offered(&world, connection), expected);
@@ -155,7 +155,7 @@ async fn settings_switch_mechanisms_on_and_off() {
     check(elsewhere, &tls(), &format!("{SCRAM_PLUS} PLAIN {TOKENS}")).await;
 }
 
-/// Accounts from Prosody have only SCRAM-SHA-1 keys, and some clients try no second mechanism.
+/// Accounts imported from Prosody only have SCRAM-SHA-1 keys, and some clients never fall back to a second mechanism.
 #[tokio::test]
 async fn a_host_with_old_keys_offers_no_sha_256() {
     for scram_sha_1 in [true, false] {

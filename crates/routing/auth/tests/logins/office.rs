@@ -1,4 +1,5 @@
-//! An office behind one address on the day of a move: nobody has logged in yet, and some clients have an old password.
+//! Lockout behavior for an office behind a single IP address right after a migration, when no user has logged in yet
+//! and some clients have stale passwords.
 
 use auth::{ConnectionInfo, LoginKind, Settings};
 use protocol::sasl::FailureCondition;
@@ -24,7 +25,7 @@ impl World {
         summary(&self.scram(&connection, "SCRAM-SHA-256", &name, password).await).map(|_| ())
     }
 
-    /// Tries one password at the accounts from this number on. Returns how many it could try before the block.
+    /// Sprays one password across accounts starting at `first`, and returns how many were tried before the block.
     async fn spray(&self, first: u16) -> u16 {
         let mut number = first;
         while number < 500 && self.log_in_user(number, "guess", 1).await == Err(FailureCondition::NotAuthorized) {
@@ -38,7 +39,7 @@ impl World {
 async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
     let world = World::new().await;
     world.add_accounts(2_000, OriginKind::Import).await;
-    // The first 50 come before anybody has succeeded.
+    // The first 50 clients fail before any login has succeeded.
     let has_old_password = |number: &u16| *number < 50 || number.is_multiple_of(13);
     for number in 0..2_000 {
         if has_old_password(&number) {

@@ -36,7 +36,7 @@ async fn new_keys_use_the_configured_iteration_count() {
     .await;
     let credentials = world.authenticator.make_credentials(PASSWORD).await.unwrap();
     assert_eq!(credentials.sha256.unwrap().iterations, 50);
-    // With 100,000, clients in JavaScript need 18 s for a login.
+    // At 100,000 iterations, JavaScript clients take 18 s to log in.
     assert!(Settings::default().iterations <= 10_000);
 }
 
@@ -62,7 +62,7 @@ async fn an_invalid_password_is_rejected_with_its_reason() {
     }
     assert!(
         world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await.is_ok(),
-        "the old password still works"
+        "the old password should still work"
     );
 }
 

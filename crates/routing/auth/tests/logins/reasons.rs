@@ -1,4 +1,4 @@
-//! The reason of the last failed login, which administrators see.
+//! The failure reasons that are recorded for administrators.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use storage::{Clock as _, Credentials, FailedLogin, Lock, LoginFailure};
 
 use crate::world::{PASSWORD, World, fast_settings, tls};
 
-/// Timeout for the write in the background.
+/// Timeout for the background write.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The failed login of juliet that is stored first, and the number of failures.
+/// Waits until a failed login is stored for Juliet, and returns it with the failure count.
 async fn stored(world: &World) -> (FailedLogin, u64) {
     let read = async {
         loop {
@@ -21,7 +21,7 @@ async fn stored(world: &World) -> (FailedLogin, u64) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, read).await.expect("it is stored")
+    tokio::time::timeout(TIMEOUT, read).await.expect("timed out waiting for the failure to be stored")
 }
 
 async fn check(world: &World, mechanism: &str, password: &str, expected: LoginFailure) {

@@ -1,4 +1,4 @@
-//! Accounts that people create themselves: which of them are limited, wait for approval, and are young.
+//! Self-registration: quotas, approval and new account limits.
 
 use auth::{Applicant, Registered, RegistrationError, Settings};
 use protocol::{Jid, sasl::FailureCondition};
@@ -9,7 +9,7 @@ use crate::world::{HOST, HOUR, PASSWORD, World, address, fast_settings, tls};
 const JULIET: &str = "juliet@example.org";
 
 impl World {
-    /// Registers an account, with the invitation that has this hash.
+    /// Registers an account, optionally using the invitation with the token hash `hash`.
     pub(crate) async fn register(
         &self,
         name: &str,
@@ -51,8 +51,8 @@ impl World {
     }
 }
 
-/// Each row: who made the invitation, whether juliet is an owner, and the client's address; then the origin, and whether
-/// the registrations are limited and their accounts young.
+/// Each case gives the inviter, whether Juliet is an owner and the client's IP address, followed by the expected origin
+/// and whether quotas and new account limits apply.
 #[tokio::test]
 async fn only_an_administrators_invitation_or_a_trusted_network_passes_the_limits() {
     use OriginKind::{Invitation, OpenRegistration, UserInvitation};
@@ -112,7 +112,7 @@ async fn a_registration_over_the_limit_is_refused_before_its_password_is_hashed(
     let refused = world.authenticator.prepare_registration(grant).await.err();
     assert!(
         matches!(refused, Some(RegistrationError::TooMany(_))),
-        "and it does not learn that the name is taken: {refused:?}"
+        "the error must not reveal that the name is taken: {refused:?}"
     );
 }
 
@@ -126,7 +126,7 @@ async fn the_user_of_an_account_that_waits_is_told_why() {
     assert_eq!(refused.condition, FailureCondition::AccountDisabled);
     assert!(refused.to_string().contains("waits for approval"), "{refused}");
     let guess = world.plain(&tls(), "", "ann", "guess").await.unwrap_err();
-    assert_eq!(guess.condition, FailureCondition::NotAuthorized, "nobody else is");
+    assert_eq!(guess.condition, FailureCondition::NotAuthorized, "a wrong password must not reveal the pending approval");
 
     world
         .storage

@@ -1,4 +1,4 @@
-//! XEP-0484: issue, use, rotation and expiry of tokens (item 99 of our checklist).
+//! FAST (XEP-0484) token issuance, use, rotation and expiry (checklist item 99).
 
 use auth::{Authenticated, ConnectionInfo, IssuedToken, Settings, TokenRequest, TokenUse};
 use protocol::sasl::{Failure, FailureCondition, hashed_token};
@@ -16,7 +16,7 @@ const DAY: i64 = 24 * HOUR;
 const NOT_AUTHORIZED: Result<&str, FailureCondition> = Err(FailureCondition::NotAuthorized);
 const JULIET: Result<&str, FailureCondition> = Ok("juliet@example.org");
 
-/// A login with a token.
+/// Parameters for a token login.
 #[derive(Clone, Copy)]
 struct Login<'a> {
     mechanism: &'a str,
@@ -60,7 +60,7 @@ impl<'a> Login<'a> {
             assert_eq!(
                 answer,
                 &*hashed_token::responder(self.token, self.channel),
-                "the server proves that it knows the token"
+                "the server should prove that it knows the token"
             );
         }
         outcome
@@ -145,7 +145,7 @@ async fn a_token_works_only_for_its_client_account_and_mechanism() {
             Err(FailureCondition::MalformedRequest),
         ),
         (Login { client: None, ..login }, Err(FailureCondition::MalformedRequest)),
-        // The channel of a man in the middle.
+        // Channel binding data from a man-in-the-middle connection.
         (
             Login {
                 channel: &[8; 32],
@@ -291,7 +291,7 @@ async fn a_token_is_replaced_daily_and_the_old_one_works_until_the_new_one_is_us
     let lost = update_tokens(&world, &login, TokenRequest::default())
         .await
         .expect("a new token is due");
-    // The response with the new token was lost: the client logs in with the old one again.
+    // Simulate a lost response: the client never receives the new token and retries with the old one.
     let login = Login::new(&old).run(&world).await.unwrap();
     let new = update_tokens(&world, &login, TokenRequest::default())
         .await
@@ -299,14 +299,14 @@ async fn a_token_is_replaced_daily_and_the_old_one_works_until_the_new_one_is_us
     assert_eq!(
         summary(&Login::new(&lost).run(&world).await),
         NOT_AUTHORIZED,
-        "it was replaced before its first use"
+        "the lost token was replaced before its first use"
     );
     assert_eq!(summary(&Login::new(&old).run(&world).await), JULIET);
     assert_eq!(summary(&Login::new(&new).run(&world).await), JULIET);
     assert_eq!(
         summary(&Login::new(&old).run(&world).await),
         NOT_AUTHORIZED,
-        "the new token was used"
+        "using the new token should invalidate the old one"
     );
     assert_eq!(summary(&Login::new(&new).run(&world).await), JULIET);
 }
@@ -324,7 +324,7 @@ async fn a_client_can_invalidate_its_token() {
     };
     assert!(
         update_tokens(&world, &login, request).await.is_none(),
-        "no new token, although one was due"
+        "invalidation should suppress a due rotation"
     );
     assert_eq!(summary(&Login::new(&phone).run(&world).await), NOT_AUTHORIZED);
     let on_laptop = Login {
@@ -430,7 +430,7 @@ async fn stored_tokens_are_useless_without_the_key() {
             NOT_AUTHORIZED
         );
     }
-    // The contents of the database are not enough to make a token: another pepper makes other tokens.
+    // The database alone is not enough to forge a token, because a different pepper yields different tokens.
     let settings = (*world.authenticator.settings()).clone();
     let peppered = crate::world::authenticator(&world.storage, settings, b"pepper", world.clock.clone()).await;
     let world = World {
@@ -446,7 +446,7 @@ async fn without_the_pepper_clients_use_their_passwords_and_keep_their_tokens() 
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     for (is_available, expected) in [
         (false, FailureCondition::InvalidMechanism),
-        // This node has not noticed yet that it does not have the pepper.
+        // The node has not yet detected that the pepper is missing.
         (true, FailureCondition::TemporaryAuthFailure),
     ] {
         let pepper = TestPepper {

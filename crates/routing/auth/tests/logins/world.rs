@@ -1,4 +1,4 @@
-//! Test fixture: two hosts with a few accounts, a clock set by hand, and repeatable random bytes.
+//! Test fixture with two hosts, a few accounts, a manual clock and deterministic randomness.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +20,6 @@ pub(crate) const PASSWORD: &str = "r0m30 myr0m30";
 /// An hour in microseconds, the unit of the test clock.
 pub(crate) const HOUR: i64 = 3_600 * 1_000_000;
 
-/// Result of a login.
 pub(crate) type Outcome = Result<Authenticated, Failure>;
 
 pub(crate) struct World {
@@ -60,7 +59,7 @@ impl Random for CountingRandom {
     }
 }
 
-/// A pepper for login tokens.
+/// A fixed FAST token pepper whose availability the test controls.
 pub(crate) struct TestPepper {
     pub(crate) is_available: bool,
     pub(crate) pepper: Option<[u8; 32]>,
@@ -79,7 +78,7 @@ impl TokenPepper for TestPepper {
 /// A low iteration count, to keep the tests fast.
 pub(crate) const ITERATIONS: u32 = 20;
 
-/// The default settings with a low iteration count.
+/// Returns the default settings with a low iteration count.
 pub(crate) fn fast_settings() -> Settings {
     Settings {
         iterations: ITERATIONS,
@@ -92,7 +91,7 @@ impl World {
         Self::with(fast_settings()).await
     }
 
-    /// Creates `juliet` and `romeo` at the first host, and another `juliet` at the second.
+    /// Creates `juliet` and `romeo` on the first host, and a different `juliet` on the second.
     pub(crate) async fn with(settings: Settings) -> Self {
         let clock = Arc::new(ManualClock(AtomicI64::new(1_700_000_000_000_000)));
         let options = Options {
@@ -137,7 +136,7 @@ impl World {
         self.scram_as(connection, mechanism, None, user, password).await
     }
 
-    /// SCRAM login with a custom GS2 header.
+    /// Performs a SCRAM login with a custom GS2 header.
     pub(crate) async fn scram_as(
         &self,
         connection: &ConnectionInfo,
@@ -160,7 +159,7 @@ impl World {
         let outcome = outcome(exchange.respond(last.as_bytes()).await);
         if let Ok(authenticated) = &outcome {
             let server_final = authenticated.additional_data.as_deref().unwrap();
-            assert_eq!(server_final, expected.as_bytes(), "the server signature is correct");
+            assert_eq!(server_final, expected.as_bytes(), "wrong server signature");
         }
         outcome
     }
@@ -208,7 +207,7 @@ pub(crate) async fn authenticator_with(
         .unwrap()
 }
 
-/// A SCRAM client. For `-PLUS` mechanisms it uses the `tls-exporter` channel connection.
+/// Creates a SCRAM client, using `tls-exporter` channel binding for `-PLUS` mechanisms.
 fn client(mechanism: &str, header: Option<&str>, user: &str) -> Client {
     let hash = if mechanism.contains("256") {
         Hash::Sha256
@@ -232,7 +231,7 @@ pub(crate) fn outcome(step: Step) -> Outcome {
     }
 }
 
-/// The JID or the failure condition, for comparisons in tests.
+/// Reduces an outcome to its JID or failure condition, for use in assertions.
 pub(crate) fn summary(outcome: &Outcome) -> Result<&str, FailureCondition> {
     match outcome {
         Ok(authenticated) => Ok(authenticated.jid.as_str()),
@@ -244,7 +243,7 @@ pub(crate) fn address(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// A connection with TLS, from a documentation address.
+/// Returns a TLS connection from an IP address in the documentation range.
 pub(crate) fn tls() -> ConnectionInfo {
     ConnectionInfo {
         host: HOST.to_owned(),
@@ -260,7 +259,7 @@ pub(crate) fn tls() -> ConnectionInfo {
     }
 }
 
-/// A connection without TLS.
+/// Returns a connection without TLS.
 pub(crate) fn clear() -> ConnectionInfo {
     ConnectionInfo {
         encrypted: false,
@@ -271,7 +270,7 @@ pub(crate) fn clear() -> ConnectionInfo {
     }
 }
 
-/// A connection with TLS and a verified client certificate for these addresses.
+/// Returns a TLS connection with a verified client certificate for the given JIDs.
 pub(crate) fn certified(addresses: &[&str]) -> ConnectionInfo {
     let xmpp_addresses = addresses.iter().map(|address| (*address).to_owned()).collect();
     let certificate = ClientIdentity {

@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Comparison<'_> {
-    /// Gives people their addresses. If several entries share one, counting the `disabled`, only the account's user
-    /// keeps it.
+    /// Maps users to JIDs. If several entries map to the same JID, including `disabled` ones, only the account's
+    /// existing user keeps it.
     pub(super) async fn name_people(&mut self, people: Vec<Person>, disabled: &HashSet<Jid>) {
         let mut by_address: BTreeMap<Jid, Vec<Person>> = BTreeMap::new();
         for person in people {
@@ -36,14 +36,14 @@ impl Comparison<'_> {
                 let is_unique = people.iter().filter(|person| person.name == known).count() == 1;
                 for other in people.extract_if(.., |person| !is_unique || person.name != known) {
                     self.report
-                        .leave_out(&other.name, text!("several entries would have the address {jid}"));
+                        .leave_out(&other.name, text!("multiple entries map to the JID {jid}"));
                 }
             }
             self.people.extend(people.pop().map(|person| (jid, person)));
         }
     }
 
-    /// Asks about the accounts that the list does not have.
+    /// Looks up each account that is missing from the listing.
     pub(super) async fn ask_about_missing(&mut self, disabled: &HashSet<Jid>) {
         let source = self.source;
         let is_open = |jid: &Jid, account: &Existing| match self.order.holder(Some(account)) {
@@ -60,6 +60,7 @@ impl Comparison<'_> {
         let missing: Vec<(Jid, String)> = missing
             .map(|(jid, _)| (jid.clone(), known_name(self.own_account(jid))))
             .collect();
+
         let answers =
             stream::iter(missing).map(|(jid, name)| async move { (source.find(&jid, &name, None).await, jid) });
         let mut answers = answers.buffer_unordered(ASKED_AT_ONCE);
@@ -81,8 +82,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Reports the refused entries. If most IDs have changed, the backend was probably rebuilt: logins are still
-    /// refused, but nobody loses sessions, groups or roles.
+    /// Reports conflicting entries. If most IDs have changed, the backend was probably rebuilt, so logins are still
+    /// rejected but sessions, groups and roles are preserved.
     pub(super) fn report_conflicts(&mut self) {
         let mut replaced = HashSet::new();
         for (jid, entries) in &self.conflicts {
@@ -102,7 +103,7 @@ impl Comparison<'_> {
         if replaced.len() > unchanged.max(VANISHED_MAX) {
             self.refused.retain(|jid, _| !replaced.contains(jid));
             self.report.add_problem(text!(
-                "most users have new IDs and cannot log in: if the source was rebuilt, run `hearth auth-backend relink` \
+                "most users have new IDs and cannot log in; if the backend was rebuilt, run `hearth auth-backend relink` \
                  with --all"
             ));
         }
@@ -134,12 +135,13 @@ impl Comparison<'_> {
         self.conflicts.entry(jid).or_default().insert(name, refusal);
     }
 
-    /// Why a person may not have the account at `jid`, if this backend manages it.
+    /// Returns the conflict, if any, that bars a user from the account at `jid`. Only checks accounts that this backend
+    /// manages.
     fn refusal(&self, jid: &Jid, person: &Person) -> Option<Refusal> {
         self.verdict(jid, self.own_account(jid)?, person).err()
     }
 
-    /// Decides a claim to one of this backend's accounts. The role makes no difference for those.
+    /// Evaluates a claim to one of this backend's accounts, for which the account's role is irrelevant.
     pub(super) fn verdict(&self, jid: &Jid, account: &Existing, person: &Person) -> Result<Link, Refusal> {
         self.sources
             .verdict(&Claim::new(self.source, jid, account, person), true)

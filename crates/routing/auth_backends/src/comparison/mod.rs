@@ -1,7 +1,7 @@
-//! The comparison of a host's accounts with one source. A test is its first half: it reads, and changes nothing.
+//! Syncs a host's accounts with one backend. A backend test is a dry run that only performs the read phase.
 //!
-//! Nobody is logged out for missing in a list: the source is asked about each such account. So a list that is cut short
-//! ends no session by mistake, and keeps no dismissed person online.
+//! Invariant: a user is never logged out merely for being absent from a listing. Each missing account is looked up
+//! individually, so a truncated listing neither closes sessions by mistake nor keeps a removed user online.
 
 mod matching;
 
@@ -30,43 +30,45 @@ use crate::{
     vcard::clean,
 };
 
-/// Time for reading the list of a source.
+/// Timeout for listing a backend's users.
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
-/// Time for a whole test. A page of the console may take 20 s.
+/// Overall timeout for a test, which must fit within the 20 s allowed for a console page.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);
-/// Time after which a test shows the people that it has read so far. Two thirds of it are for the list.
+/// Time after which a test reports partial results. The listing may use two thirds of it.
 const TEST_READ_TIME: Duration = Duration::from_secs(15);
-/// Accounts that one transaction creates. Other writers wait for it.
+/// Number of accounts created per transaction, kept small because it blocks other writers.
 const CREATED_AT_ONCE: usize = 25;
-/// Questions to a source at the same time. Logins have the other requests.
+/// Maximum concurrent backend requests during a sync. The remaining slots are left for logins.
 pub(crate) const ASKED_AT_ONCE: usize = 4;
-/// Unanswered questions after which a source counts as away.
+/// Number of failed requests after which the backend is considered unavailable.
 const FAILURES_MAX: usize = 8;
-/// If a source has lost all of more than so many people, its settings or rights are probably wrong.
+/// If a backend with more than this many users suddenly loses them all, its settings or permissions are probably wrong.
 pub(crate) const VANISHED_MAX: usize = 5;
 
+/// The state of a single sync or test.
 struct Comparison<'a> {
     sources: &'a Sources,
     order: &'a Order,
     source: &'a Source,
-    /// All accounts of the host, and whether their vCards have the profile.
+    /// All accounts on the host, each with whether its vCard still holds the backend profile.
     accounts: HashMap<Jid, (Existing, bool)>,
-    /// People who may log in.
+    /// Users who may log in.
     people: BTreeMap<Jid, Person>,
-    /// Addresses of those who may not, with the entry if it is only disabled.
+    /// Accounts to deprovision, with the backend record if the user is disabled rather than removed.
     refused: BTreeMap<Jid, Option<Person>>,
-    /// Names of entries that map to one of this source's accounts, but are not its identity.
+    /// Entries, by name, that map to one of this backend's accounts but do not match its identity.
     conflicts: BTreeMap<Jid, BTreeMap<String, Refusal>>,
     memberships: Memberships,
     stored_groups: Vec<Group>,
     report: SourceReport,
-    /// For a test: the time at which it stops reading.
+    /// When to stop reading. Only set for tests.
     deadline: Option<Instant>,
 }
 
 impl Sources {
-    /// Takes over people, profiles and groups from a source now, and ends the access of those who have left. Only one
-    /// server may do that at a time: others call [`Self::request_comparison`].
+    /// Syncs users, profiles and groups from a backend, and revokes access for users who have left.
+    ///
+    /// Only one node may sync at a time. Other nodes must call [`Self::request_comparison`] instead.
     #[crate::boxed]
     pub async fn compare(&self, host: &str, name: &str) -> SourceReport {
         let order = self.order(host);
@@ -90,8 +92,10 @@ impl Sources {
         comparison.finish(result)
     }
 
-    /// Reads a source as if the host had these `configs`, and changes nothing. With a `person`, it looks only for that
-    /// name, and checks the password if there is one. For an issuer, the password is a token.
+    /// Performs a dry run against the backend `name`, as if the host were configured with `configs`.
+    ///
+    /// If `username` is not empty, looks up only that user and verifies `password`, if given. For a token issuer,
+    /// `password` is the token.
     #[crate::boxed]
     pub async fn test(
         &self,
@@ -156,7 +160,7 @@ impl<'a> Comparison<'a> {
             (Some(issuer), Some(token)) => person_in_token(source, issuer, token).await?.1,
             _ if !source.checks_passwords => {
                 return Err(text!(
-                    "this source cannot look up names; if it has an audience, enter a token as the password"
+                    "this backend cannot look up users; if it has an audience, enter a token as the password"
                 )
                 .into());
             }
@@ -164,9 +168,10 @@ impl<'a> Comparison<'a> {
                 Answer::Accepted(person) => *person,
                 Answer::Wrong => return Err(text!("wrong password").into()),
                 Answer::Disabled(_) => return Err(disabled().into()),
-                Answer::Unknown => return Err(text!("this name was not found in the source").into()),
+                Answer::Unknown => return Err(text!("user not found in the backend").into()),
             },
         };
+
         let jid = source.address_of(&person.name)?;
         let account = self.sources.account(&jid).await?.map(Existing::from);
         if source
@@ -189,10 +194,11 @@ impl<'a> Comparison<'a> {
                     .await?;
             }
         }
+
         self.report.add_person(&jid, &person);
         self.report.verdict = Some(match password {
-            Some(_) => text!("this login works"),
-            None => text!("this person was found in the source; no password was tested"),
+            Some(_) => text!("login succeeded"),
+            None => text!("user found in the backend; no password was tested"),
         });
         let stored = self
             .sources
@@ -211,7 +217,7 @@ impl<'a> Comparison<'a> {
     }
 
     async fn read(&mut self, host: HostId) -> Result<(), SourceError> {
-        // Before the list, so that its answers do not overwrite newer ones.
+        // Read accounts first, so that a stale listing cannot overwrite newer changes.
         self.read_accounts(host).await?;
         let mut listing = Listing::default();
         let list = guarded(LIST_TIMEOUT, self.source.inner.list(&mut listing));
@@ -220,13 +226,14 @@ impl<'a> Comparison<'a> {
             Some(Err(error)) if listing.is_complete => self.report.add_problem(error.text()),
             Some(Err(error)) => self
                 .report
-                .add_problem(text!("the source's list is incomplete: {error}")),
+                .add_problem(text!("the backend's user list is incomplete: {error}")),
             None => self.report.is_sample = true,
         }
         self.report.is_complete = listing.is_complete;
         for entry in listing.left_out {
             self.report.leave_out(&entry.name, entry.why);
         }
+
         let inactive: HashSet<Jid> = listing
             .disabled
             .iter()
@@ -240,10 +247,10 @@ impl<'a> Comparison<'a> {
         .await;
         self.report.is_sample |= asked.is_none();
         self.report_conflicts();
+
         if self.people.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
             let nobody = text!(
-                "the source lists nobody who may log in: check its settings and the permissions of the \
-                     account that reads it"
+                "the backend returned no active users; check its settings and its service account's permissions"
             );
             if self.refused.keys().filter(|jid| self.is_active(jid)).count() > VANISHED_MAX {
                 return Err(nobody.into());
@@ -251,6 +258,7 @@ impl<'a> Comparison<'a> {
                 self.report.add_problem(nobody);
             }
         }
+
         let kept = before(self.deadline, self.keep_own_people()).await;
         self.report.is_sample |= kept.is_none();
         self.stored_groups = self.sources.storage.groups().list(host).await?;
@@ -292,7 +300,7 @@ impl<'a> Comparison<'a> {
         self.account(jid).is_some_and(|account| account.link.left_at.is_none())
     }
 
-    /// Leaves out the people whose names belong to other sources or identities, or are reserved.
+    /// Drops users whose names are reserved or belong to another backend or identity.
     async fn keep_own_people(&mut self) {
         let mut has_failed = false;
         for (jid, person) in std::mem::take(&mut self.people) {
@@ -322,7 +330,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn find_groups(&mut self, descriptions: BTreeMap<String, String>) {
-        // A group may be missing only because the source has not told the groups of its members.
+        // A group may be missing only because the backend did not report its users' memberships.
         self.memberships.is_complete = self.report.is_complete
             && self.report.problems.is_empty()
             && self.people.values().any(|person| person.groups.is_some());
@@ -335,6 +343,7 @@ impl<'a> Comparison<'a> {
                 groups.entry(clean(name)).or_default().1.insert(localpart(jid));
             }
         }
+
         let mut count = self.stored_groups.len();
         groups.retain(|name, (_, members)| {
             if let Err(why) = self.sources.check_group(self.source, &self.stored_groups, name) {
@@ -345,7 +354,7 @@ impl<'a> Comparison<'a> {
                 count += 1;
                 if count > Groups::MAX_PER_HOST {
                     report.add_problem(text!(
-                        "a host can have at most {max} groups: set up the source to return fewer",
+                        "a host can have at most {max} groups; configure the backend to return fewer",
                         max = Groups::MAX_PER_HOST
                     ));
                     return false;
@@ -359,6 +368,7 @@ impl<'a> Comparison<'a> {
             }
             true
         });
+
         report.group_count = groups.len() as u64;
         report.groups = groups
             .iter()
@@ -367,7 +377,7 @@ impl<'a> Comparison<'a> {
             .collect();
     }
 
-    /// Those who have left come first: it is the part that must not wait.
+    /// Applies the changes, starting with departures because revoking access is the most urgent.
     async fn write(&mut self, host: HostId) -> Result<(), SourceError> {
         let (sources, source) = (self.sources, self.source);
         for (jid, entry) in &self.refused {
@@ -385,11 +395,12 @@ impl<'a> Comparison<'a> {
                 Err(error) => self.report.add_problem(error.text()),
             }
         }
+
         self.create_accounts(host).await?;
         let mut failures = 0;
         for (jid, (account, has_profile)) in &self.accounts {
             let person = self.people.get(jid);
-            if let Some(person) = person.filter(|_| failures < FAILURES_MAX) {
+            if failures < FAILURES_MAX && let Some(person) = person {
                 match sources
                     .update(
                         source,
@@ -403,7 +414,7 @@ impl<'a> Comparison<'a> {
                     .await
                 {
                     Err(SourceError::Entry(why)) => self.report.leave_out(&person.name, why),
-                    // A photo that cannot be read must not keep those who have left in their groups.
+                    // Keep going, so that a failed photo fetch does not leave departed users in their groups.
                     Err(SourceError::Failed(why)) => {
                         failures += 1;
                         self.report.add_problem(why);
@@ -417,6 +428,7 @@ impl<'a> Comparison<'a> {
             }
             consume_budget().await;
         }
+
         self.memberships
             .known
             .extend(self.refused.keys().map(|jid| (localpart(jid), self.accounts[jid].0.id)));
@@ -437,7 +449,7 @@ impl<'a> Comparison<'a> {
                     Ok(id) if person.photo_version.as_ref().is_none_or(String::is_empty) => {
                         self.memberships.known.insert(localpart(jid), id);
                     }
-                    // The update adds the photo. Or a login has just created the account.
+                    // Either the update pass still has to add the photo, or a concurrent login created the account.
                     created => match self.sources.account(jid).await?.map(Existing::from) {
                         Some(account)
                             if account.belongs_to(self.source) && self.verdict(jid, &account, person).is_ok() =>
@@ -451,13 +463,13 @@ impl<'a> Comparison<'a> {
             }
         }
         if !new.is_empty() {
-            tracing::info!(target: "sources", host = self.source.host(), source = self.source.name(), count = new.len(), "a source has new people");
+            tracing::info!(target: "sources", host = self.source.host(), source = self.source.name(), count = new.len(), "found new users in the backend");
         }
         Ok(())
     }
 }
 
-/// `None` if the work has not ended by the deadline.
+/// Runs `work`, returning `None` if it does not finish by `deadline`.
 async fn before<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
     match deadline {
         Some(deadline) => timeout_at(deadline, work).await.ok(),
@@ -470,5 +482,5 @@ fn localpart(jid: &Jid) -> String {
 }
 
 fn disabled() -> Text {
-    text!("the account is disabled at its source")
+    text!("the account is disabled in its backend")
 }

@@ -1,4 +1,5 @@
-//! Accounts that a web service knows. The manual's chapter on sources has the contract.
+//! The HTTP backend, which delegates to a web service. The API is specified in the manual's chapter on authentication
+//! backends.
 
 use std::collections::HashSet;
 
@@ -30,15 +31,15 @@ pub(super) const KIND: Kind = Kind {
 #[derive(Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
-    /// Hearth posts its requests to this address as JSON.
-    #[property("url", "Address of the service", text = URL)]
+    /// Hearth sends JSON POST requests to this URL.
+    #[property("url", "Service URL", text = URL)]
     url: String,
     /// Sent as a Bearer token in the Authorization header.
-    #[property("token", "Secret for the service", text = TEXT)]
+    #[property("token", "Bearer token", text = TEXT)]
     token: String,
-    /// Turn this on if the service supports the list action. Otherwise, accounts are created at the first login or
-    /// message.
-    #[property("lists_users", "The service lists all people")]
+    /// Enable this if the service supports the list action. Otherwise, accounts are created on their first login or
+    /// incoming message.
+    #[property("lists_users", "The service can list all users")]
     lists_users: bool,
     #[properties]
     encryption: Encryption,
@@ -49,7 +50,7 @@ struct Http {
     client: JsonClient,
 }
 
-/// Answer about one person.
+/// The service's response for one user.
 #[derive(Deserialize)]
 struct User {
     result: Verdict,
@@ -98,7 +99,7 @@ impl AccountSource for Http {
             Verdict::Accepted => Answer::Accepted(Box::new(user.into_person(name))),
             Verdict::Wrong if password.is_none() => {
                 return Err(
-                    text!("the service answered \"wrong\" to a lookup request, which contains no password").into(),
+                    text!("the service returned \"wrong\" for a lookup request, which contains no password").into(),
                 );
             }
             Verdict::Wrong => Answer::Wrong,
@@ -113,7 +114,7 @@ impl AccountSource for Http {
             let page: Page = self.ask(json!({"action": "list", "after": after})).await?;
             let is_stuck = |next: &Value| page.users.is_empty() || !seen.insert(digest(&next.to_string()));
             if page.next.as_ref().is_some_and(is_stuck) {
-                return Err(text!("the service returns the same page of its list again").into());
+                return Err(text!("the service returned the same page of its user list twice").into());
             }
             for user in page.users {
                 match user.result {

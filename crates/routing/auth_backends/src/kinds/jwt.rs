@@ -1,4 +1,4 @@
-//! Tokens of an issuer (JWT), which clients send as their password or by OAUTHBEARER.
+//! The JWT backend. Clients present a bearer token as their password or via OAUTHBEARER.
 
 use async_trait::async_trait;
 use base::settings::{Catalogue, Check, Properties, Values};
@@ -14,7 +14,7 @@ use crate::{
 
 pub(super) const KIND: Kind = Kind {
     name: "jwt",
-    label: StaticText("Tokens from an issuer (JWT)"),
+    label: StaticText("JSON Web Tokens (JWT)"),
     checks_passwords: false,
     comes_first: false,
     main_settings: 5,
@@ -23,36 +23,36 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
-#[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
+#[allow(rustdoc::bare_urls, reason = "these comments are form help text")]
 #[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
-    /// The iss claim of the tokens, such as https://app.example.org. The issuer's keys are found at this address
-    /// through OpenID Connect Discovery.
+    /// The expected iss claim, such as https://app.example.org. The issuer's keys are fetched from this URL using
+    /// OpenID Connect Discovery.
     #[property("issuer", "Issuer", text = TEXT)]
     issuer: String,
-    /// The aud claim must have this value, so that tokens for other services are refused.
+    /// The aud claim must have this value, so that tokens for other services are rejected.
     #[property("audience", "Audience", text = TEXT)]
     audience: String,
-    /// For an issuer without discovery.
-    #[property("jwks_url", "Address of the keys (JWKS)", text = URL)]
+    /// Only needed if the issuer does not support discovery.
+    #[property("jwks_url", "JWKS URL", text = URL)]
     keys_url: String,
-    /// For an issuer without public keys, which signs with HS256, HS384 or HS512.
+    /// Only needed if the issuer signs tokens with HS256, HS384 or HS512 instead of publishing keys.
     #[property("secret", "Shared secret", text = SECRET)]
     secret: String,
     /// Choose a claim that users cannot change themselves.
     #[property("name_claim", "Account name claim", text = TEXT)]
     #[default("sub".to_owned())]
     name_claim: String,
-    /// Most apps prefer SCRAM, which cannot use a token as the password. Turn this off if your apps choose PLAIN or
-    /// OAUTHBEARER on their own.
-    #[property("hide_scram", "Do not offer SCRAM at this host")]
+    /// Most clients prefer SCRAM, which cannot use a token as the password. Disable this if your clients choose PLAIN
+    /// or OAUTHBEARER on their own.
+    #[property("hide_scram", "Do not offer SCRAM on this host")]
     #[default(true)]
     hides_scram: bool,
     #[properties]
     claims: ClaimSettings,
 }
 
-/// RFC 7518 §3.2. With one token, anybody can try to guess the secret.
+/// Enforces the minimum key size from RFC 7518 §3.2, since a single token is enough to brute-force a weak secret.
 const SECRET: Check = Check {
     allowed: StaticText("random strings of at least 32 characters"),
     is_allowed: |text| text.is_empty() || text.len() >= 32,
@@ -82,7 +82,7 @@ fn open(values: &Values, network: Network) -> Opened {
 
 #[async_trait]
 impl AccountSource for Jwt {
-    /// It also drops the keys that the issuer has withdrawn.
+    /// Refetches the issuer's keys, which also drops any that have been withdrawn.
     async fn probe(&self) -> Result<(), SourceError> {
         Ok(self.issuer.fetch().await.map(drop)?)
     }

@@ -1,5 +1,7 @@
-//! The kinds of sources. A kind is one module with its settings, and one line in [`KINDS`]. Forms, commands and the
-//! reference in the manual are made from these.
+//! The supported backend kinds.
+//!
+//! Each kind consists of a module that declares its settings, plus an entry in [`KINDS`]. Console forms, CLI commands
+//! and the manual's reference are generated from these.
 
 mod http;
 pub(crate) mod jwt;
@@ -16,35 +18,35 @@ use url::Url;
 
 use crate::{AccountSource, source::CommonSettings};
 
-/// The kinds that an operator can add.
+/// The backend kinds that an administrator can configure.
 pub const KINDS: &[Kind] = &[ldap::KIND, sql::KIND, http::KIND, jwt::KIND, oidc::KIND];
 
-/// A kind of source.
+/// Describes a kind of authentication backend.
 pub struct Kind {
-    /// Name in commands and settings.
+    /// Identifier used in commands and stored settings.
     pub name: &'static str,
-    /// Name in the console.
+    /// Display name in the admin console.
     pub label: StaticText,
-    /// Whether it knows people by name, and checks their passwords. Other kinds have tokens.
+    /// Whether this kind looks up users by name and verifies passwords. The other kinds are token-based.
     pub checks_passwords: bool,
-    /// Whether a new one comes before Hearth's own accounts, and so takes over those with its names. That is safe only
-    /// where administrators choose the names.
+    /// Whether a new backend of this kind is placed before local accounts, and therefore adopts those with matching
+    /// names. This is only safe where administrators assign the names.
     pub comes_first: bool,
-    /// Number of settings that its form shows at first. It declares the most important ones first.
+    /// Number of settings that the form shows initially. Each kind declares its most important settings first.
     pub main_settings: usize,
     settings: fn(Catalogue) -> Catalogue,
-    /// Checks the settings. It does not connect yet.
+    /// Validates the settings and creates the backend, without connecting to it.
     pub(crate) open: fn(&Values, Network) -> Opened,
 }
 
-/// A source, or what is wrong with its settings.
+/// A backend, or a description of what is wrong with its settings.
 pub(crate) type Opened = Result<Box<dyn AccountSource>, Text>;
 
-/// The way to a source.
+/// Network options for connecting to a backend.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) tls: TlsSource,
-    /// Time for one request.
+    /// Per-request timeout.
     pub(crate) timeout: Duration,
 }
 
@@ -52,15 +54,15 @@ impl Kind {
     /// Finds a kind by its name.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if no kind has this name.
     pub fn named(name: &str) -> Result<&'static Self, Text> {
         KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
             let kinds = KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>().join(", ");
-            text!("\"{name}\" is not a kind of source; the kinds are {kinds}")
+            text!("unknown backend kind \"{name}\"; expected one of {kinds}")
         })
     }
 
-    /// Its settings, in the order of a form.
+    /// Returns this kind's setting definitions, in form order.
     #[must_use]
     pub fn settings(&self) -> Vec<Definition> {
         let catalogue = (self.settings)(Catalogue::default()).with::<CommonSettings>();
@@ -71,7 +73,7 @@ impl Kind {
 }
 
 pub(crate) const TEXT: Check = Check {
-    allowed: StaticText("texts of up to 4000 bytes"),
+    allowed: StaticText("strings of up to 4000 bytes"),
     is_allowed: |text| text.len() <= 4000 && !text.contains('\0'),
 };
 
@@ -83,7 +85,7 @@ pub(crate) fn required(name: &str, value: &str) -> Result<(), Text> {
     }
 }
 
-/// Whether nobody else can read a connection to this address.
+/// Returns whether `url` points to localhost, where traffic cannot be intercepted.
 pub(crate) fn is_this_machine(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();

@@ -1,4 +1,5 @@
-//! Single sign-on at an OpenID provider: the authorization code flow (OpenID Connect Core §3.1) with PKCE (RFC 7636).
+//! Single sign-on through an OpenID provider, using the authorization code flow (OpenID Connect Core §3.1) with PKCE
+//! (RFC 7636). Bare section numbers refer to OpenID Connect Core.
 
 use async_trait::async_trait;
 use base::settings::{Catalogue, Properties, Values};
@@ -27,50 +28,50 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
-#[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
+#[allow(rustdoc::bare_urls, reason = "these comments are form help text")]
 #[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
-    /// Such as https://login.example.org/realms/staff.
-    #[property("issuer", "Address of the provider (issuer)", text = URL)]
+    /// For example, https://login.example.org/realms/staff.
+    #[property("issuer", "Issuer URL", text = URL)]
     issuer: String,
-    /// The name under which Hearth is registered at the provider.
+    /// The ID under which Hearth is registered with the provider.
     #[property("client_id", "Client ID", text = TEXT)]
     client_id: String,
-    /// You get this from the provider together with the client ID.
+    /// Issued by the provider together with the client ID.
     #[property("client_secret", "Client secret", text = TEXT)]
     client_secret: String,
-    /// The login pages say "Log in with" and this name. Empty: the host name of the provider.
-    #[property("label", "Name on the button", text = TEXT)]
+    /// Login pages show "Log in with" followed by this label. If empty, the provider's hostname is used.
+    #[property("label", "Button label", text = TEXT)]
     #[effects(none)]
     label: String,
     /// Choose a claim that users cannot change themselves.
     #[property("name_claim", "Account name claim", text = TEXT)]
     #[default("preferred_username".to_owned())]
     name_claim: String,
-    /// Such as groups, or realm_access.roles with Keycloak.
+    /// For example, groups, or realm_access.roles with Keycloak.
     #[property("roles_claim", "Roles claim", text = TEXT)]
     #[default("groups".to_owned())]
     roles_claim: String,
-    /// People with one of these values in the roles claim can do everything in the console.
+    /// Users with one of these values in the roles claim have full access to the admin console.
     #[property("owners", "Roles for owners", list = TEXT)]
     owners: Vec<String>,
-    /// People with one of these values administer this host.
-    #[property("host_administrators", "Roles for administrators of this host", list = TEXT)]
+    /// Users with one of these values can administer this host.
+    #[property("host_administrators", "Roles for host administrators", list = TEXT)]
     host_administrators: Vec<String>,
-    /// People with one of these values can see everything in the console, and change nothing.
+    /// Users with one of these values have read-only access to the entire admin console.
     #[property("readers", "Roles for read-only administrators", list = TEXT)]
     readers: Vec<String>,
-    /// With offline_access, Hearth can check later whether a person still exists at the provider.
+    /// The offline_access scope lets Hearth check periodically whether a user still exists at the provider.
     #[property("scopes", "Scopes", text = TEXT)]
     #[default("openid profile email offline_access".to_owned())]
     scopes: String,
-    /// They are added to the address of the provider's login page. Many providers grant offline_access only with
+    /// Query parameters to append to the authorization URL. Many providers grant offline_access only with
     /// prompt=consent.
     #[property("parameters", "Additional parameters", text = TEXT)]
     #[default("prompt=consent".to_owned())]
     parameters: String,
-    /// Apps can log in with this provider's access tokens if the aud claim has this value (XEP-0493). Empty: access
-    /// tokens are not accepted.
+    /// Clients can log in with this provider's access tokens if the aud claim has this value (XEP-0493). If empty,
+    /// access tokens are not accepted.
     #[property("audience", "Audience", text = TEXT)]
     audience: String,
     #[properties]
@@ -83,7 +84,7 @@ pub(crate) struct Provider {
     settings: Settings,
 }
 
-/// RFC 6749 §5.1.
+/// A successful token response (RFC 6749 §5.1).
 #[derive(Deserialize)]
 pub(crate) struct Tokens {
     access_token: String,
@@ -98,7 +99,7 @@ struct Rejection {
 }
 
 impl Rejection {
-    /// `None` for a success, an outage or rate limiting.
+    /// Parses an error response. Returns `None` for a success, an outage or rate limiting.
     fn of(reply: &Reply) -> Option<Self> {
         let is_busy = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&reply.status);
         if !reply.status.is_client_error() || is_busy {
@@ -110,11 +111,11 @@ impl Rejection {
         let error = crate::vcard::clean(if details.is_empty() { code } else { details });
         (!code.is_empty()).then(|| Self {
             code: code.to_owned(),
-            message: text!("the provider answers: {error}"),
+            message: text!("the provider returned an error: {error}"),
         })
     }
 
-    /// Whether the provider has withdrawn the user's authorisation (also OpenID Connect Core §3.1.2.6).
+    /// Returns whether the provider has revoked the user's authorization. See also OpenID Connect Core §3.1.2.6.
     fn is_definitive(&self) -> bool {
         const CODES: [&str; 8] = [
             "invalid_grant",
@@ -129,7 +130,7 @@ impl Rejection {
         CODES.contains(&self.code.as_str())
     }
 
-    /// Whether it reports an outage or our own misconfiguration, and so says nothing about the user.
+    /// Returns whether the error indicates an outage or local misconfiguration, and so says nothing about the user.
     fn is_malfunction(&self) -> bool {
         // `invalid_request` is ambiguous: some providers send it for a revoked refresh token.
         const CODES: [&str; 6] = [
@@ -174,7 +175,8 @@ impl AccountSource for Provider {
 }
 
 impl Provider {
-    /// Address of the provider's login page (§3.1.2.1). An earlier login there counts for `max_age_secs`.
+    /// Builds the authorization request URL (§3.1.2.1). An existing login at the provider is accepted if it is at most
+    /// `max_age_secs` old.
     pub(crate) async fn login_url(&self, attempt: &Attempt, max_age_secs: Option<u64>) -> Result<String, Text> {
         let published = self.issuer.published().await?;
         let mut url = self.issuer.client.checked(&published.metadata.authorization_endpoint)?;
@@ -197,7 +199,7 @@ impl Provider {
         Ok(url.into())
     }
 
-    /// Exchanges the code with which a browser has come back (§3.1.3).
+    /// Exchanges an authorization code for tokens and claims (§3.1.3).
     pub(crate) async fn redeem(&self, attempt: &Attempt, code: &str) -> Result<(Claims, Tokens), SourceError> {
         let verifier = attempt.derived("verifier");
         let form = [
@@ -213,7 +215,7 @@ impl Provider {
             Err(rejection) => return Err(SourceError::Entry(rejection.message)),
         };
         let Some(id_token) = &tokens.id_token else {
-            return Err(text!("the provider sent no ID token: check that the scopes include openid").into());
+            return Err(text!("the provider sent no ID token; check that the scopes include openid").into());
         };
         let claims = self.claims(&tokens).await?.ok_or_else(rejected)?;
         if Claims::unverified(id_token).text("nonce") != attempt.derived("nonce") {
@@ -224,7 +226,7 @@ impl Provider {
         Ok((claims, tokens))
     }
 
-    /// Asks whether the provider still has a person (§12). `None` if it has dropped them.
+    /// Redeems a refresh token (§12). Returns `None` if the provider has revoked the user's access.
     pub(crate) async fn refresh(&self, refresh_token: &str) -> Result<Option<Tokens>, SourceError> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
         match self.request_tokens(&form).await? {
@@ -235,13 +237,14 @@ impl Provider {
         }
     }
 
-    /// Checks the client ID and secret, which a provider verifies before the token.
+    /// Checks the client ID and secret by sending a dummy refresh token. Providers authenticate the client first.
     pub(crate) async fn check_client(&self) -> Result<(), SourceError> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", "hearth-probe")];
         self.request_tokens(&form).await.map(drop)
     }
 
-    /// All that the provider says about the owner of these tokens. `None` if it refuses them.
+    /// Merges the claims from the access token, userinfo endpoint and ID token. Returns `None` if the provider rejects
+    /// the tokens.
     pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Option<Claims>, SourceError> {
         let client_id = &self.settings.client_id;
         let identity = match &tokens.id_token {
@@ -257,7 +260,8 @@ impl Provider {
             }
             details = Some(reply.success()?);
         }
-        // §3.1.3.7, §5.3.2.
+
+        // §3.1.3.7, §5.3.2: the ID token must be for this client, and its subject must match the userinfo response.
         let is_foreign = identity.as_ref().is_some_and(|identity| {
             identity.text("sub").is_empty()
                 || !["", client_id].contains(&identity.text("azp"))
@@ -270,16 +274,18 @@ impl Provider {
                 "the provider's response belongs to a different login"
             )));
         }
-        // COMPAT(Keycloak, 26): only the access token has the roles. It needs no check, because it came from the provider.
+
+        // COMPAT(Keycloak, 26): roles only appear in the access token. It came directly from the provider, so it needs
+        // no verification.
         let mut all = Claims::unverified(&tokens.access_token);
-        // §8: the access token may have another subject than the one issued to this client.
+        // §8: the access token's subject may differ from the one issued to this client.
         all.0.remove("sub");
         all.0
             .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
         Ok(Some(all))
     }
 
-    /// The role at the console that these claims give.
+    /// Maps claims to an admin console role.
     pub(crate) fn role(&self, claims: &Claims, host: HostId) -> Option<Role> {
         let (settings, held) = (&self.settings, claims.list(&self.settings.roles_claim));
         let roles = [
@@ -302,12 +308,13 @@ impl Provider {
         if secret.is_empty() {
             form.push(("client_id", id));
         } else if methods.is_none_or(|methods| methods.iter().any(|it| it == "client_secret_basic")) {
-            // RFC 6749 §2.3.1.
+            // RFC 6749 §2.3.1: form-encode the ID and secret before using them for Basic authentication.
             let parts = [id, secret].map(|part| form_urlencoded::byte_serialize(part.as_bytes()).collect::<String>());
             basic = Some(format!("Basic {}", BASE64.encode(parts.join(":").as_bytes())));
         } else {
             form.extend([("client_id", id), ("client_secret", secret)]);
         }
+
         let body = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(form)
             .finish();
@@ -317,13 +324,14 @@ impl Provider {
             .client
             .send(&metadata.token_endpoint, basic.as_deref(), body)
             .await?;
+
         let Some(rejection) = Rejection::of(&reply) else {
             return Ok(Ok(reply.success()?));
         };
         match rejection.code.as_str() {
             "invalid_client" | "unauthorized_client" => Err(text!(
-                "the provider rejects this server: check client_id and client_secret, and that the client may \
-                 use refresh tokens"
+                "the provider rejected this client; check client_id and client_secret, and that the client may use \
+                 refresh tokens"
             )
             .into()),
             _ => Ok(Err(rejection)),

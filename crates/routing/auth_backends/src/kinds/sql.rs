@@ -1,4 +1,5 @@
-//! Accounts in the SQL database of another program. The queries are those of Openfire's JDBC providers.
+//! The SQL backend, which reads users from another application's database. Queries follow the conventions of Openfire's
+//! JDBC providers.
 
 use async_trait::async_trait;
 use base::settings::{Catalogue, Check, Properties, Values};
@@ -27,44 +28,44 @@ pub(super) const KIND: Kind = Kind {
 #[derive(Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
-    /// Such as postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
-    #[property("url", "Address of the database", text = URL)]
+    /// For example, postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
+    #[property("url", "Database URL", text = URL)]
     url: String,
-    /// The password of the user named in the address. That user needs only read access.
-    #[property("password", "Password for the database", text = TEXT)]
+    /// The password for the database user in the URL. That user only needs read access.
+    #[property("password", "Database password", text = TEXT)]
     password: String,
-    /// Returns the stored password, with ? standing for the name: SELECT password FROM users WHERE name = ?. An
-    /// optional column named disabled can stop the person from logging in. An optional column named login returns the
-    /// name as stored; without this column, MySQL also accepts zoe for zoë. Return the primary key in a column named
-    /// id, so that a new user cannot inherit the account of a former user with the same name.
-    #[property("password_query", "Query for the password", text = TEXT, lines)]
+    /// Returns the stored password, with ? as the placeholder for the account name: SELECT password FROM users WHERE
+    /// name = ?. An optional column named disabled can prevent the user from logging in. An optional column named login
+    /// returns the name as stored; without this column, MySQL also accepts zoe for zoë. Return the primary key in a
+    /// column named id, so that a new user cannot inherit the account of a former user with the same name.
+    #[property("password_query", "Password query", text = TEXT, lines)]
     password_query: String,
-    /// With auto, the stored hash must name its method: bcrypt, Argon2, PBKDF2 or SHA-crypt. Several types are applied
-    /// one after another, as in Openfire.
-    #[property("password_type", "Type of the stored passwords", list = password_hash::TYPE)]
+    /// With auto, the stored hash must identify its algorithm: bcrypt, Argon2, PBKDF2 or SHA-crypt. Multiple types are
+    /// applied in sequence, as in Openfire.
+    #[property("password_type", "Password hash type", list = password_hash::TYPE)]
     #[default(vec!["auto".to_owned()])]
     password_type: Vec<String>,
-    /// For example, SELECT name FROM users. Without this query, accounts are created at the first login or message.
-    #[property("users_query", "Query for all names", text = TEXT, lines)]
+    /// For example, SELECT name FROM users. Without this query, accounts are created on their first login or incoming
+    /// message.
+    #[property("users_query", "User list query", text = TEXT, lines)]
     users_query: String,
     /// Returns the full name and the email address, in this order. Use ? for the account name.
-    #[property("profile_query", "Query for the profile", text = TEXT, lines)]
+    #[property("profile_query", "Profile query", text = TEXT, lines)]
     profile_query: String,
-    /// Returns a person's groups, one per row. Use ? for the account name. Members of a group see each other in their
-    /// rosters.
-    #[property("groups_query", "Query for the groups", text = TEXT, lines)]
+    /// Returns a user's groups, one per row. Use ? for the account name. Group members appear in each other's rosters.
+    #[property("groups_query", "Groups query", text = TEXT, lines)]
     groups_query: String,
 }
 
 const URL: Check = Check {
-    allowed: StaticText("addresses of databases, without a password"),
+    allowed: StaticText("database URLs without a password"),
     is_allowed: |url| {
         let user = url.split_once("//").and_then(|(_, rest)| rest.rsplit_once('@'));
         user.is_none_or(|(user, _)| !user.contains(':')) && !url.contains("password=")
     },
 };
 
-/// People that a comparison reads at the same time.
+/// Maximum concurrent user lookups during a sync.
 const READ_AT_ONCE: usize = 2;
 
 struct Sql {
@@ -143,7 +144,7 @@ impl AccountSource for Sql {
                 Ok(Answer::Accepted(person)) => listing.people.push(*person),
                 Ok(Answer::Unknown) => listing
                     .left_out
-                    .push(LeftOut::new(&name, text!("password_query does not find this name"))),
+                    .push(LeftOut::new(&name, text!("password_query returned no row for this name"))),
                 Ok(_) => listing.disabled.push(name),
                 Err(error @ SourceError::Entry(_)) => listing.left_out.push(LeftOut::new(&name, error.text())),
                 Err(error) => return Err(error),
@@ -155,7 +156,7 @@ impl AccountSource for Sql {
 }
 
 impl Sql {
-    /// Fails if the first people have passwords, and none of them can be checked.
+    /// Samples the first few users, and fails if they have passwords but none is in a supported format.
     async fn check_examples(&self, people: &[Person]) -> Result<(), SourceError> {
         let mut stored = Vec::new();
         for person in people.iter().take(EXAMPLES_MAX) {
@@ -198,7 +199,7 @@ impl Sql {
         })
     }
 
-    /// `None` if the query is not set.
+    /// Runs `query` for `name`, or returns `None` if it is not configured. `setting` identifies the query in errors.
     async fn rows(
         &self,
         setting: &str,
@@ -220,7 +221,7 @@ fn column(row: &ForeignRow, position: usize) -> String {
     row.get(position).map(|(_, value)| value.clone()).unwrap_or_default()
 }
 
-/// An optional column after the password.
+/// Looks up an optional column by name, skipping the password in the first column.
 fn named_column<'a>(row: &'a ForeignRow, name: &str) -> Option<&'a str> {
     let found = row.iter().skip(1).find(|(column, _)| column == name);
     found.map(|(_, value)| value.as_str())

@@ -1,4 +1,4 @@
-//! The comparison, and stanzas for people whom it has not seen yet.
+//! Backend sync, and delivery to users who have not been synced yet.
 
 use std::{
     sync::{

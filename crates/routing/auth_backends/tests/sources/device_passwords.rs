@@ -1,4 +1,4 @@
-//! Passwords for one device, which people get after single sign-on.
+//! Per-device passwords issued after single sign-on.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ async fn a_device_password_opens_only_the_chat_and_ends_with_its_source() {
     let (world, provider) = start(&[]).await;
     let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
     let login = world.plain("juliet", phone.reveal()).await.unwrap();
-    assert_eq!(world.fast_token(&login).await, None, "it would outlast the password");
+    assert_eq!(world.fast_token(&login).await, None, "a FAST token would outlive the device password");
     let at_console = world
         .authenticator
         .check_password(HOST, "juliet", phone.reveal(), connection().address);
@@ -113,7 +113,7 @@ async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
     expect(
         &world.fast("romeo", &token).await,
         Ok("romeo"),
-        "a device with the own password",
+        "device that used the local password",
     );
     check(&world, "romeo", phone.reveal(), Err(REFUSED)).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;

@@ -1,4 +1,4 @@
-//! An LDAP server whose answers a test writes (RFC 4511). It does not evaluate filters.
+//! A fake LDAP server (RFC 4511) with scripted responses. It does not evaluate filters.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(crate) enum Request<'a> {
         dn: &'a [u8],
         password: &'a [u8],
     },
-    /// Its bytes.
+    /// The raw BER contents of a search request.
     Search(&'a [u8]),
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum Reply {
     Raw(Vec<u8>),
 }
 
-/// Starts the server, and returns its URL.
+/// Starts the server and returns its URL.
 pub(crate) async fn start(answer: impl Fn(Request<'_>) -> Reply + Send + Sync + 'static) -> String {
     let (listener, answer) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answer));
     let url = format!("ldap://{}", listener.local_addr().unwrap());
@@ -65,12 +65,12 @@ async fn serve(mut socket: TcpStream, answer: &impl Fn(Request<'_>) -> Reply) ->
     Ok(())
 }
 
-/// The answer to a bind, with this result code.
+/// Builds a bind response with the given result code.
 pub(crate) fn bound(code: u8) -> Reply {
     Reply::Operations(vec![result(0x61, code)])
 }
 
-/// The answer to a search, with this result code.
+/// Builds a search response with the given entries and result code.
 pub(crate) fn found(mut entries: Vec<Vec<u8>>, code: u8) -> Reply {
     entries.push(result(0x65, code));
     Reply::Operations(entries)
@@ -94,7 +94,7 @@ pub(crate) fn value(tag: u8, contents: impl AsRef<[u8]>) -> Vec<u8> {
     [&[tag, 0x84], &length[..], contents.as_ref()].concat()
 }
 
-/// The contents of the first value, and the bytes after it. `None` if it is not complete.
+/// Returns the first BER value's contents and the remaining bytes, or `None` if the value is incomplete.
 fn first_value(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match usize::from(*bytes.get(1)?) {
         short @ ..0x80 => (short, &bytes[2..]),

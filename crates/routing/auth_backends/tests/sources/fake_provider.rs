@@ -1,4 +1,4 @@
-//! An issuer of tokens that is also an OpenID provider, and the tokens that no source may accept.
+//! A fake JWT issuer and OpenID provider, plus a set of invalid tokens that every backend must reject.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::{
     world::{HOST, World, source},
 };
 
-/// The audience of tokens, and the id of the client.
+/// Used as both the token audience and the client ID.
 pub(crate) const AUDIENCE: &str = "hearth";
 pub(crate) const DISCOVERY: &str = "/.well-known/openid-configuration";
 
@@ -31,13 +31,13 @@ pub(crate) struct FakeProvider {
 pub(crate) struct State {
     /// The published keys.
     pub(crate) keys: Vec<Value>,
-    /// Claims about the only person. `None` after they were removed.
+    /// Claims for the provider's only user, or `None` once the user has been removed.
     pub(crate) person: Option<Value>,
-    /// The number of the only valid refresh token. `None`: it gives none.
+    /// Serial number of the only valid refresh token. `None` disables refresh tokens.
     pub(crate) refresh: Option<u32>,
     /// A path that fails, with its HTTP status and OAuth error code.
     pub(crate) error: Option<(&'static str, u16, &'static str)>,
-    /// The query of the login and the ID token, by code. A code stays valid, so only Hearth can stop a replay.
+    /// Authorization query and ID token, by code. Codes never expire, so only Hearth can prevent a replay.
     codes: HashMap<String, (HashMap<String, String>, String)>,
 }
 
@@ -46,13 +46,13 @@ pub(crate) struct Key {
     pair: EcdsaKeyPair,
 }
 
-/// Makes a token from the key of the issuer and from correct claims.
+/// Builds a token from the issuer's key and a set of valid claims.
 pub(crate) type Forge = fn(&Key, Value) -> String;
 
 const NO_SIGNATURE: &str = "the token is not signed by its issuer";
 const UNSUPPORTED: &str = "the token is not signed in a supported way";
 
-/// Bad tokens, with their errors.
+/// Invalid tokens, as (description, builder, expected error).
 pub(crate) const BAD_TOKENS: &[(&str, Forge, &str)] = &[
     (
         "alg none",
@@ -149,7 +149,7 @@ pub(crate) const BAD_TOKENS: &[(&str, Forge, &str)] = &[
     ),
 ];
 
-/// A careless issuer has it in its key set.
+/// A symmetric key that the issuer carelessly publishes in its JWKS.
 const PUBLISHED_SECRET: &[u8] = b"everybody can read these 32 bytes";
 
 impl FakeProvider {
@@ -183,7 +183,7 @@ impl FakeProvider {
         source("oidc", &[&client, more].concat())
     }
 
-    /// Correct claims of a token for this subject.
+    /// Returns valid token claims for `subject`.
     pub(crate) fn claims(&self, subject: &str) -> Value {
         json!({"iss": self.web.url, "aud": AUDIENCE, "sub": subject, "iat": now(), "exp": now() + 600})
     }
@@ -197,7 +197,7 @@ impl FakeProvider {
         state.person = Some(with(state.person.take().unwrap_or_default(), changes));
     }
 
-    /// Plays the browser at the login page. Returns the query with which it comes back.
+    /// Simulates a browser visiting the login page, and returns the callback query string.
     pub(crate) async fn authorize(&self, world: &World, attempt: &Attempt, forge: Forge) -> String {
         let url: url::Url = world
             .sources
@@ -221,7 +221,7 @@ impl FakeProvider {
         back
     }
 
-    /// A whole login with a correct ID token.
+    /// Performs a complete login with a valid ID token.
     pub(crate) async fn sign_on(&self, world: &World) -> Result<SignedOn, String> {
         let query = self.authorize(world, &attempt("browser"), HONEST).await;
         world.finish(&attempt("browser"), &query).await
@@ -337,7 +337,7 @@ fn token(header: &Value, claims: &Value, sign: impl FnOnce(&[u8]) -> Vec<u8>) ->
     format!("{text}.{}", BASE64URL_NOPAD.encode(&sign(text.as_bytes())))
 }
 
-/// An object with these changes. `null` removes a member.
+/// Merges `changes` into `object`. A `null` value removes the member.
 pub(crate) fn with(object: Value, changes: Value) -> Value {
     let members = |value| {
         if let Value::Object(members) = value {

@@ -1,4 +1,4 @@
-//! A source in memory, which a test changes while it is in use.
+//! An in-memory backend that tests can modify while it is in use.
 
 use std::sync::Arc;
 
@@ -13,30 +13,30 @@ use crate::world::{HOST, World};
 #[derive(Clone, Default)]
 pub(crate) struct FakeSource {
     pub(crate) state: Arc<Mutex<State>>,
-    /// Questions about names wait while a test holds it.
+    /// Lookups block while a test holds the write lock.
     pub(crate) gate: Arc<RwLock<()>>,
 }
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// People with their passwords. Those without one are disabled.
+    /// Users and their passwords. Users without a password are disabled.
     people: Vec<(Person, Option<String>)>,
     pub(crate) is_away: bool,
-    /// Number of people after which its list fails.
+    /// Makes listings fail after this many users.
     pub(crate) list_max: Option<usize>,
-    /// Number of questions that have come.
+    /// Number of lookups received.
     pub(crate) questions: usize,
     pub(crate) seen_passwords: Vec<String>,
-    /// Number of requests for its list.
+    /// Number of list requests received.
     pub(crate) lists: usize,
-    /// Whether its list never ends.
+    /// Makes listings hang forever.
     pub(crate) is_endless: bool,
-    /// Everybody's photo. Without one, the request fails.
+    /// The photo returned for every user. If `None`, photo requests fail.
     pub(crate) photo: Option<Vec<u8>>,
 }
 
 impl World {
-    /// Uses empty sources with these names, before the own accounts.
+    /// Configures empty fake backends with the given names, ahead of local accounts.
     pub(crate) fn fakes<const N: usize>(&self, names: [&str; N]) -> [FakeSource; N] {
         let fakes = names.map(|_| FakeSource::default());
         let boxed = fakes
@@ -49,7 +49,7 @@ impl World {
 }
 
 impl FakeSource {
-    /// Adds or replaces somebody. Without a password, they are disabled.
+    /// Adds or replaces a user. A user without a password is disabled.
     pub(crate) fn set(&self, name: &str, password: Option<&str>) {
         self.remove(name);
         let person = Person {

@@ -1,4 +1,4 @@
-//! A web server whose answers a test writes, and the answers that no source may believe.
+//! A fake HTTP server with scripted responses, plus a set of faulty responses that every backend must reject.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -13,7 +13,7 @@ use tokio::{
 pub(crate) struct FakeWeb {
     pub(crate) url: String,
     pub(crate) requests: Arc<Mutex<Vec<Request>>>,
-    /// A path, and the fault of its answers.
+    /// The path to inject a fault on, and the fault.
     fault: Arc<Mutex<Option<(String, Fault)>>>,
 }
 
@@ -33,13 +33,13 @@ pub(crate) enum Fault {
     Array,
     NotHttp,
     Closed,
-    /// The correct body with the status 500.
+    /// A valid body with status 500.
     Error,
-    /// The correct answer is at another path.
+    /// A redirect to a path that serves a valid response.
     Redirect,
 }
 
-/// Each fault, with a part of the error that the operator reads.
+/// Each fault, with a substring of the error shown to administrators.
 pub(crate) const FAULTS: [(Fault, &str); 8] = [
     (Fault::Slow, "within 1 s"),
     (Fault::Huge, "length limit exceeded"),
@@ -52,7 +52,7 @@ pub(crate) const FAULTS: [(Fault, &str); 8] = [
 ];
 
 impl FakeWeb {
-    /// `answer` gets the address of the server and a request, and returns status and body.
+    /// Starts the server. `handler` receives the base URL and the request, and returns the status and body.
     pub(crate) async fn start(answer: impl Fn(&str, &Request) -> (u16, Value) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let web = Self {
@@ -104,13 +104,13 @@ impl FakeWeb {
             Some(Fault::Redirect) => response(307, body.to_string()),
         };
         socket.write_all(bytes.as_bytes()).await.ok()?;
-        // Until the client closes the connection.
+        // Wait for the client to close the connection.
         socket.read_u8().await.ok().map(drop)
     }
 }
 
 impl Fault {
-    /// The setting for the time that a source waits.
+    /// Returns the backend timeout setting to use with this fault.
     pub(crate) fn timeout(self) -> (&'static str, &'static str) {
         ("timeout_secs", if self == Self::Slow { "1" } else { "15" })
     }

@@ -1,4 +1,4 @@
-//! One address cannot overload an authentication backend.
+//! A single IP address must not be able to overload an authentication backend.
 
 use futures_util::future::join_all;
 
@@ -23,7 +23,7 @@ async fn concurrent_guesses_do_not_exceed_the_guess_limit() {
     };
     tokio::join!(guesses, release);
 
-    // Stragglers can take the three delayed turns that follow the limit.
+    // Up to three stragglers can queue as delayed attempts after the limit is reached.
     let seen = staff.state.lock().seen_passwords.len();
     assert!((10..=13).contains(&seen), "{seen} guesses reached the backend");
 }
@@ -77,5 +77,5 @@ async fn guess_at_an_account_awaiting_takeover_costs_one_lookup() {
     assert!(world.plain("romeo", "guess").await.is_err());
     let state = staff.state.lock();
     assert_eq!(state.seen_passwords, ["guess"]);
-    assert_eq!(state.questions, 2, "the lookup and the password check");
+    assert_eq!(state.questions, 2, "expected one lookup and one password check");
 }

@@ -1,4 +1,4 @@
-//! The contract with a web service.
+//! The HTTP backend's API contract.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ fn config(web: &FakeWeb, more: &[(&str, &str)]) -> [SourceConfig; 2] {
     [SourceConfig::local(HOST), source("http", &[&own, more].concat())]
 }
 
-/// A service that accepts the password `secret`, and an empty one.
+/// Simulates a service that accepts both `secret` and the empty password.
 fn service(question: &Value) -> Value {
     let is_correct = ["secret", ""].contains(&question["password"].as_str().unwrap_or_default());
     match question["name"].as_str().unwrap_or_default() {
@@ -62,7 +62,7 @@ async fn a_login_brings_profile_and_groups() {
     assert_eq!(
         world.compare("http").await.people_count,
         1,
-        "without a list, each account is looked up"
+        "without a listing, each account should be looked up"
     );
 }
 
@@ -144,14 +144,14 @@ async fn the_list_comes_in_pages() {
     world.configure(&config);
     let tested = world.sources.test(&config, "http", "", None).await;
     assert_eq!((tested.people_count, tested.is_complete), (2, true));
-    assert!(world.people_of("http").await.is_empty(), "a test changes nothing");
+    assert!(world.people_of("http").await.is_empty(), "a dry run must not create accounts");
 
     let report = world.compare("http").await;
     assert_eq!(world.people_of("http").await, ["ann", r"o\27brien"]);
     assert_eq!(report.groups, ["verona (2)"]);
     assert_has(&left_out(&report, "ben"), "disabled");
 
-    // The same page again, and a circle of two pages.
+    // A page that points to itself, and a two-page cycle.
     for next in [2, 3] {
         *last_next.lock() = json!(next);
         assert_has(&problems(&world.sources.compare(HOST, "http").await), "the same page");

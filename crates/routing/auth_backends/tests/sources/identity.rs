@@ -1,4 +1,5 @@
-//! An account belongs to one backend identity, whoever else has or imitates its name.
+//! An account belongs to one backend identity, even if other users share or imitate its name. A *twin* is a different
+//! user whose name maps to the same JID.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::{
     world::{HOST, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source},
 };
 
-/// Names that map to the same address as `kim`. The last one starts with a Kelvin sign.
+/// Names that map to the same JID as `kim`. The last one starts with a Kelvin sign.
 const TWINS: [&str; 4] = ["Kim", "kim@hearth.test", "ｋim", "\u{212a}im"];
 
 impl World {
@@ -25,7 +26,7 @@ impl World {
         administrators.grant(account, Role::Owner, "test").await.unwrap();
     }
 
-    /// Adds an account of the backend `staff`, as 0.1.0 or an Openfire import stored it.
+    /// Adds an account for the `staff` backend in the format written by 0.1.0 or an Openfire import.
     pub(crate) async fn add_legacy_account(&self, name: &str, data: &str, has_left: bool) {
         let accounts = self.storage.accounts();
         accounts.create(self.host, name, &Credentials::default()).await.unwrap();
@@ -143,7 +144,7 @@ async fn twin_cannot_claim_an_imported_account() {
     world.check("kim", "evil", Err(REFUSED)).await;
 }
 
-/// Checks that `smith` is refused once `replace` has given the name to an entry with another ID.
+/// Asserts that `smith` is rejected once `replace` has reassigned the name to an entry with a different ID.
 async fn assert_successor_is_refused(config: SourceConfig, replace: impl AsyncFnOnce()) {
     let world = World::new().await;
     world.configure(std::slice::from_ref(&config));

@@ -1,4 +1,4 @@
-//! Directories that behave as the real ones in `tests/servers` do not.
+//! LDAP server behavior that the real directories in `tests/servers` cannot reproduce.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ fn person(name: &str) -> Vec<u8> {
     entry(&format!("uid={name}"), &[("uid", &[name])])
 }
 
-/// A directory that finds everybody for each filter. As RFC 4513 §5.1.2 allows, it accepts an empty password.
+/// Simulates a directory that returns every entry for any filter and accepts empty passwords, as RFC 4513 §5.1.2
+/// allows.
 fn careless(request: Request<'_>) -> Reply {
     match request {
         Request::Bind {
@@ -83,7 +84,7 @@ async fn bad_inputs_log_nobody_in() {
         );
     }
     for name in ["an*", "x)(uid=ann", r"\61nn"] {
-        assert!(contains(&searches.lock(), name), "{name} is a value in the filter");
+        assert!(contains(&searches.lock(), name), "{name} should appear as a literal value in the filter");
     }
     assert!(world.people_of("ldap").await.is_empty());
     world.check("ann", "secret", Ok("ann")).await;
@@ -93,7 +94,7 @@ async fn bad_inputs_log_nobody_in() {
 async fn bad_answers_log_nobody_in() {
     const NOT_LDAP: &str = "is not LDAP, or is too large";
     type Row = (&'static str, fn() -> Reply, [&'static str; 2]);
-    // The errors for such an answer to the search, and to the bind of the person.
+    // Each row lists the errors expected when the reply is sent for the search and for the user's bind.
     let rows: [Row; 9] = [
         ("slow", || Reply::Raw(Vec::new()), ["within 1 s"; 2]),
         (
@@ -135,7 +136,7 @@ async fn bad_answers_log_nobody_in() {
             ));
             expect(&world.plain("ann", "secret").await, Err(NO_ANSWER), case);
             let outage = world.outage("ldap");
-            assert!(outage.contains(error), "{case}, for the bind: {is_for_bind}: {outage}");
+            assert!(outage.contains(error), "{case} (during bind: {is_for_bind}): {outage}");
         }
     }
     assert!(world.people_of("ldap").await.is_empty());
@@ -155,7 +156,7 @@ async fn the_next_server_answers_if_the_first_one_does_not() {
     assert_has(&world.outage("ldap"), "the directory refuses cn=reader");
 }
 
-/// Active Directory does that above 1,500 members. Samba does not.
+/// Active Directory uses ranged retrieval above 1,500 members, but Samba does not.
 #[tokio::test]
 async fn the_members_of_a_large_group_come_in_ranges() {
     let url = start(|request| {

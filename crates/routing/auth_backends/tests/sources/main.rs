@@ -1,4 +1,5 @@
-//! Sources of accounts, with real logins and a real database in one process. Real directories are in `tests/servers`.
+//! In-process authentication backend tests with real logins and a real database. Tests against real directories are in
+//! `tests/servers`.
 #![allow(clippy::unwrap_used)]
 
 mod comparison;

@@ -1,4 +1,4 @@
-//! The source that has a name, and what a login without the password learns from it.
+//! Backend precedence, and the backend checks applied to passwordless logins.
 
 use auth::{ClientIdentity, ConnectionInfo, PasswordError};
 use auth_backends::SourceConfig;
@@ -46,7 +46,7 @@ async fn the_first_source_that_knows_a_name_decides_and_only_it_sees_the_passwor
     assert_eq!(
         world.people_of("shop").await,
         ["nurse"],
-        "a name does not pass to a later source"
+        "a name must not pass to a later backend"
     );
 }
 
@@ -158,9 +158,9 @@ async fn a_login_token_ends_with_the_password_at_the_source() {
     let check = async |token: &str, expected, case| expect(&world.fast("juliet", token).await, expected, case);
     check(&token, Ok("juliet"), "same password").await;
     staff.state.lock().is_away = true;
-    check(&token, Err(NO_ANSWER), "away").await;
+    check(&token, Err(NO_ANSWER), "during outage").await;
     staff.state.lock().is_away = false;
-    check(&token, Ok("juliet"), "back").await;
+    check(&token, Ok("juliet"), "after recovery").await;
 
     staff.set("juliet", Some("montague"));
     world.compare("staff").await;
@@ -168,7 +168,7 @@ async fn a_login_token_ends_with_the_password_at_the_source() {
     staff.set("juliet", Some("capulet"));
     check(&token, Err(REFUSED), "old password again").await;
 
-    // The login that notices a change gets a token that works.
+    // The login that detects a password change still gets a valid token.
     let token = world
         .fast_token(&world.plain("juliet", "capulet").await.unwrap())
         .await
@@ -227,6 +227,6 @@ async fn an_administrator_stays_with_their_source_and_after_its_removal() {
     expect(
         &world.fast("boss", &token).await,
         Err(REFUSED),
-        "token of a removed source",
+        "token from a removed backend",
     );
 }

@@ -1,4 +1,4 @@
-//! Sources that are away or slow.
+//! Unavailable and slow backends.
 
 use base::settings::{Value, Values};
 use futures_util::future::join_all;
@@ -26,7 +26,7 @@ async fn no_answer_never_counts_as_a_wrong_password() {
     expect(
         &world.plain_at(&office, "romeo", PASSWORD).await,
         Ok("romeo"),
-        "own account",
+        "local account",
     );
     let warnings = world.sources.warnings().await;
     assert_has(
@@ -35,10 +35,10 @@ async fn no_answer_never_counts_as_a_wrong_password() {
     );
 
     staff.state.lock().is_away = false;
-    expect(&world.plain_at(&office, "p0", "secret").await, Ok("p0"), "back");
+    expect(&world.plain_at(&office, "p0", "secret").await, Ok("p0"), "after recovery");
     assert_eq!(world.sources.warnings().await, []);
 
-    // As many wrong passwords do count.
+    // The same number of wrong passwords does trigger the lockout.
     for name in &names {
         world.plain_at(&office, name, "wrong").await.unwrap_err();
     }
@@ -55,7 +55,7 @@ async fn a_slow_source_delays_only_its_own_logins() {
     world.compare("quick").await;
 
     let (gate, before) = (slow.gate.write().await, slow.state.lock().questions);
-    // More than a source is asked about passwords at the same time.
+    // Exceed the backend's limit on concurrent password checks.
     let waiting = join_all((0..20).map(|_| world.check("juliet", "capulet", Ok("juliet"))));
     let others = async {
         while slow.state.lock().questions < before + 12 {
@@ -66,7 +66,7 @@ async fn a_slow_source_delays_only_its_own_logins() {
         assert_eq!(slow.state.lock().seen_passwords.len(), 0);
         drop(gate);
     };
-    // If the others had waited for the slow source, its own logins would have timed out.
+    // If the other logins had waited for the slow backend, its own logins would have timed out.
     tokio::join!(waiting, others);
 }
 
@@ -110,9 +110,9 @@ async fn one_address_cannot_take_all_requests_to_a_source() {
     let (gate, before, stranger) = (staff.gate.write().await, staff.state.lock().questions, connection());
     let guesses = join_all((0..6).map(|_| world.plain_at(&stranger, "juliet", "guess")));
     let others = async {
-        // The time of this login lets all guesses arrive.
+        // This login takes long enough for all the guesses to arrive.
         world.check("romeo", PASSWORD, Ok("romeo")).await;
-        // One question was about Romeo.
+        // The extra lookup is for Romeo.
         assert_eq!(staff.state.lock().questions, before + 4 + 1);
         drop(gate);
     };

@@ -1,4 +1,4 @@
-//! How accounts get their first identity after an upgrade, and a new one from an owner.
+//! Linking accounts to their first identity after an upgrade, and relinking them with an owner's approval.
 
 use auth_backends::Identity;
 use protocol::Jid;
@@ -44,7 +44,7 @@ async fn upgrade_links_existing_users_but_not_successors() {
     set_user(&staff, "Imported", "2");
     world.check("admin", "secret", Ok("admin")).await;
 
-    // Only the entry that exists at the first sync is the former user.
+    // Only an entry that exists at the first sync is treated as the former user.
     for name in ["resting", "gone"] {
         staff.set(name, None);
         staff.edit(name, |person| person.identity = Identity::from_id(name));

@@ -1,4 +1,4 @@
-//! What ends when a backend reports a new password, drops a person, or is removed.
+//! Revocation when a backend reports a new password, removes a user, or is itself removed.
 
 use auth::DeviceSecret;
 use protocol::Jid;
@@ -7,7 +7,7 @@ use testkit::client::Connect;
 
 use crate::world::{HOST, REFUSED, World, source};
 
-/// Gives Ann the password of a web chat login, and checks that it works.
+/// Issues a web client device password to Ann and checks that it works.
 async fn open_web_chat(world: &World) -> DeviceSecret {
     let secret = DeviceSecret::new(&[7; 32]);
     let ann = world.account("ann").await;

@@ -1,4 +1,4 @@
-//! Single sign-on: the code flow of OpenID Connect, and the later questions about the person.
+//! Single sign-on: the OpenID Connect authorization code flow and periodic revalidation.
 
 use auth_backends::{Attempt, SourceConfig};
 use futures_util::future::join_all;
@@ -67,14 +67,14 @@ async fn bad_id_tokens_log_nobody_in() {
             OTHER_LOGIN,
         ),
         (
-            "other person",
+            "other subject",
             |key, claims| key.sign(&with(claims, json!({"sub": "id-2"}))),
             OTHER_LOGIN,
         ),
         ("garbage", |_, _| "garbage".to_owned(), "not signed in a supported way"),
     ];
     let (world, provider) = start(&[]).await;
-    // Together, so that they share the requests for new keys.
+    // Run the cases concurrently so that they share key refetches.
     join_all(
         BAD_TOKENS
             .iter()

@@ -1,4 +1,4 @@
-//! Accounts in the database of another program: SQLite, PostgreSQL and MariaDB.
+//! The SQL backend on SQLite, PostgreSQL and MariaDB.
 
 use auth_backends::SourceConfig;
 use testkit::databases::{Kind, TestDatabase, fresh};
@@ -8,7 +8,7 @@ use crate::world::{
     HOST, MALFORMED, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source,
 };
 
-/// A hash of [`SECRET`] by bcrypt.
+/// A bcrypt hash of [`SECRET`].
 const HASH: &str = "$2a$04$abcdefghijklmnopqrstuu/KH1Lu0Afj7w/Zwm9hO3xd0JQkG/Eo6";
 const SECRET: &str = "grüne Wiese";
 
@@ -17,20 +17,20 @@ macro_rules! on_every_database {
         mod $module {
             #[tokio::test]
             $(#[$attribute])?
-            async fn people_profiles_and_groups_follow_the_tables() {
-                super::people_profiles_and_groups_follow_the_tables(super::Shop::new(super::Kind::$kind).await).await;
+            async fn users_profiles_and_groups_are_synced() {
+                super::users_profiles_and_groups_are_synced(super::Shop::new(super::Kind::$kind).await).await;
             }
 
             #[tokio::test]
             $(#[$attribute])?
-            async fn bad_inputs_log_nobody_in() {
-                super::bad_inputs_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
+            async fn invalid_credentials_are_rejected() {
+                super::invalid_credentials_are_rejected(super::Shop::new(super::Kind::$kind).await).await;
             }
 
             #[tokio::test]
             $(#[$attribute])?
-            async fn bad_queries_log_nobody_in() {
-                super::bad_queries_log_nobody_in(super::Shop::new(super::Kind::$kind).await).await;
+            async fn faulty_queries_fail_login() {
+                super::faulty_queries_fail_login(super::Shop::new(super::Kind::$kind).await).await;
             }
         }
     )*};
@@ -42,6 +42,7 @@ on_every_database!(
     #[ignore = "needs a database server"] mysql: Mysql
 );
 
+/// A fixture that authenticates against a web shop's user tables.
 struct Shop {
     world: World,
     kind: Kind,
@@ -98,7 +99,7 @@ impl Shop {
     }
 }
 
-async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
+async fn users_profiles_and_groups_are_synced(shop: Shop) {
     let world = &shop.world;
     let ann = world.plain("Ann", SECRET).await.unwrap();
     let card = world.vcard("ann").await;
@@ -147,7 +148,7 @@ async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
     expect(&world.fast("ann", &token).await, Err(REFUSED), "other hash");
 }
 
-async fn bad_inputs_log_nobody_in(shop: Shop) {
+async fn invalid_credentials_are_rejected(shop: Shop) {
     let (world, nobody) = (&shop.world, "this name was not found in the source");
     for (name, password, condition, for_operator) in [
         ("ann", "wrong", REFUSED, "wrong password"),
@@ -177,9 +178,9 @@ async fn bad_inputs_log_nobody_in(shop: Shop) {
     world.check("ann", SECRET, Ok("ann")).await;
 }
 
-async fn bad_queries_log_nobody_in(shop: Shop) {
+async fn faulty_queries_fail_login(shop: Shop) {
     let (slow, huge) = match shop.kind {
-        // Without a limit, the query would outlast the test.
+        // Bound the recursion so that the query does not outlive the test.
         Kind::Sqlite => (
             "(WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1e9) SELECT MAX(i) FROM n)",
             "hex(zeroblob(50000))",

@@ -1,4 +1,4 @@
-//! Tokens of an issuer (JWT), as a password and by OAUTHBEARER (XEP-0493).
+//! JWT bearer tokens, sent as a password or via OAUTHBEARER (XEP-0493).
 
 use auth_backends::SourceConfig;
 use futures_util::future::join_all;
@@ -16,7 +16,7 @@ async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
     (world, issuer)
 }
 
-/// Tries a token in both ways.
+/// Tries a token with both PLAIN and OAUTHBEARER.
 async fn check(world: &World, name: &str, token: &str, expected: Result<&str, &str>, case: &str) {
     let (plain, bearer) = tokio::join!(world.plain(name, token), world.bearer("", token));
     for outcome in [plain, bearer] {
@@ -38,7 +38,7 @@ async fn a_token_creates_the_account_and_opens_only_the_chat() {
     assert_eq!(
         world.fast_token(&login).await,
         None,
-        "it would outlast the issuer's token"
+        "a FAST token would outlive the bearer token"
     );
     let at_console = world
         .authenticator
@@ -47,7 +47,7 @@ async fn a_token_creates_the_account_and_opens_only_the_chat() {
     assert_eq!(
         issuer.web.requests.lock().len(),
         2,
-        "description and keys are read once"
+        "metadata and keys should be fetched only once"
     );
     world.check("romeo", PASSWORD, Ok("romeo")).await;
 }
@@ -78,7 +78,7 @@ async fn bad_tokens_log_nobody_in() {
     ];
     let (world, issuer) = start(&[("required_claim", "plan=paid")]).await;
     let claims = |name| with(issuer.claims(name), json!({"plan": "paid"}));
-    // Together, so that they share the requests for new keys.
+    // Run the cases concurrently so that they share key refetches.
     join_all(
         BAD_TOKENS
             .iter()
@@ -101,7 +101,7 @@ async fn bad_tokens_log_nobody_in() {
         "romeo",
         &token("romeo"),
         Err("belongs to the source local"),
-        "name of another source",
+        "name owned by another backend",
     )
     .await;
     check(&world, "x", &token(" romeo"), Err(REFUSED), "space before a name").await;

@@ -1,4 +1,4 @@
-//! Test fixture: one host with the own account `romeo`, and ways to log in.
+//! Test fixture with one host, the local account `romeo`, and login helpers.
 
 use std::{
     net::Ipv4Addr,
@@ -31,7 +31,7 @@ pub(crate) const MALFORMED: &str = "malformed-request";
 const PHONE: &str = "d4565fa7-4d72-4749-b3d3-740edbf87770";
 const TOKEN_MECHANISM: &str = "HT-SHA-256-NONE";
 
-/// Result of a login. The error has the condition and the text.
+/// A login result. Errors contain the SASL condition and its text.
 pub(crate) type Outcome = Result<Authenticated, String>;
 
 pub(crate) struct World {
@@ -42,7 +42,7 @@ pub(crate) struct World {
     clock: Arc<ShiftedClock>,
 }
 
-/// The time of this machine, and the microseconds that a test has skipped.
+/// The system clock plus a test-controlled offset in microseconds.
 #[derive(Default)]
 struct ShiftedClock(AtomicI64);
 
@@ -77,7 +77,7 @@ impl World {
         Self::over(authenticator.await.unwrap(), storage, clock).await
     }
 
-    /// With a server for clients. Its time cannot be skipped.
+    /// Creates a fixture with a running server for clients to connect to. Its clock cannot be advanced.
     pub(crate) async fn with_server() -> (Self, Server) {
         let server = Server::start().await;
         let storage = server.router.storage().clone();
@@ -87,7 +87,7 @@ impl World {
     }
 
     async fn over(authenticator: Authenticator, storage: Storage, clock: Arc<ShiftedClock>) -> Self {
-        let no_tls = Arc::new(|| Err("no authorities".to_owned()));
+        let no_tls = Arc::new(|| Err("no trusted CAs".to_owned()));
         let sources = Sources::new(storage.clone(), sealing(&storage), no_tls, "node".to_owned());
         authenticator.use_sources(sources.clone());
         let world = Self {
@@ -101,7 +101,7 @@ impl World {
         world
     }
 
-    /// Uses these sources, newly opened. The own accounts come last, unless they are among them.
+    /// Replaces all backends with fresh instances from `list`. Local accounts come last unless listed explicitly.
     pub(crate) fn configure(&self, list: &[SourceConfig]) {
         for source in list {
             assert_eq!(self.sources.check(source), Ok(()));
@@ -118,7 +118,7 @@ impl World {
             .fetch_add(time.as_micros().try_into().unwrap(), Ordering::Relaxed);
     }
 
-    /// Adds an own account with [`PASSWORD`].
+    /// Adds a local account with [`PASSWORD`].
     pub(crate) async fn add_account(&self, name: &str) {
         let keys = self.authenticator.make_credentials(PASSWORD).await.unwrap();
         self.storage
@@ -138,7 +138,7 @@ impl World {
             .expect(name)
     }
 
-    /// Localparts of the accounts that a source has, and lets in.
+    /// Returns the localparts of a backend's active accounts.
     pub(crate) async fn people_of(&self, source: &str) -> Vec<String> {
         let all = self
             .storage
@@ -161,14 +161,14 @@ impl World {
         String::from_utf8(card.unwrap().unwrap()).unwrap()
     }
 
-    /// A comparison that has no problems.
+    /// Runs a sync and asserts that it reports no problems.
     pub(crate) async fn compare(&self, source: &str) -> SourceReport {
         let report = self.sources.compare(HOST, source).await;
         assert_eq!(problems(&report), "");
         report
     }
 
-    /// The reason why a source does not answer; empty if it does.
+    /// Returns a backend's outage error, or an empty string if it is healthy.
     pub(crate) fn outage(&self, source: &str) -> String {
         self.sources.outage(HOST, source).unwrap_or_default().to_string()
     }
@@ -186,7 +186,7 @@ impl World {
         )
     }
 
-    /// Checks that a login by PLAIN gives this localpart, or an error with this text.
+    /// Asserts that a PLAIN login yields the expected localpart or error substring.
     pub(crate) async fn check(&self, name: &str, password: &str, expected: Result<&str, &str>) {
         expect(
             &self.plain(name, password).await,
@@ -195,7 +195,7 @@ impl World {
         );
     }
 
-    /// Logs in by OAUTHBEARER. An error also has the challenge that came before it.
+    /// Logs in with OAUTHBEARER. Errors include the preceding error challenge.
     pub(crate) async fn bearer(&self, authzid: &str, token: &str) -> Outcome {
         let message = format!("n,a={authzid},\u{1}auth=Bearer {token}\u{1}\u{1}");
         match self
@@ -231,7 +231,7 @@ impl World {
         Ok(login)
     }
 
-    /// Asks for a login token (XEP-0484).
+    /// Requests a FAST token (XEP-0484).
     pub(crate) async fn fast_token(&self, login: &Authenticated) -> Option<String> {
         let request = TokenRequest {
             client: Some(PHONE),
@@ -268,7 +268,7 @@ fn sealing(storage: &Storage) -> Sealing {
     KeyFile::new(Some(&"17".repeat(32)), PathBuf::new()).sealing(storage)
 }
 
-/// A source with the name of its kind. Unless a test says otherwise, it waits as long as it can.
+/// Builds a configuration for a backend named after its kind. The timeout defaults to the maximum.
 pub(crate) fn source(kind: &str, settings: &[(&str, &str)]) -> SourceConfig {
     let settings = [("timeout_secs", "15")].iter().chain(settings);
     SourceConfig {
@@ -281,7 +281,7 @@ pub(crate) fn source(kind: &str, settings: &[(&str, &str)]) -> SourceConfig {
     }
 }
 
-/// A connection with TLS. Each has another address, so that the limits on guesses refuse nothing.
+/// Returns a TLS connection from a unique IP address, so that brute-force limits do not interfere.
 pub(crate) fn connection() -> ConnectionInfo {
     static NEXT: AtomicU32 = AtomicU32::new(Ipv4Addr::new(198, 18, 0, 1).to_bits());
     ConnectionInfo {
@@ -310,13 +310,13 @@ pub(crate) fn outcome(step: Step) -> Outcome {
     }
 }
 
-/// Checks that a login has this localpart, or an error with this text.
+/// Asserts that `outcome` has the expected localpart or error substring.
 #[track_caller]
 pub(crate) fn expect(outcome: &Outcome, expected: Result<&str, &str>, case: &str) {
     match (outcome, expected) {
         (Ok(login), Ok(name)) => assert_eq!(login.jid.local(), Some(name), "{case}"),
         (Err(error), Err(part)) if error.contains(part) => {}
-        _ => panic!("{case}: {outcome:?} instead of {expected:?}"),
+        _ => panic!("{case}: expected {expected:?}, got {outcome:?}"),
     }
 }
 
@@ -334,11 +334,11 @@ pub(crate) fn problems(report: &SourceReport) -> String {
         .join("; ")
 }
 
-/// The reason for which a report leaves out a name.
+/// Returns the reason the report gives for skipping `name`.
 pub(crate) fn left_out(report: &SourceReport, name: &str) -> String {
     let entry = report.left_out.iter().find(|entry| entry.name == name);
     entry
-        .unwrap_or_else(|| panic!("{name} is not left out: {report:?}"))
+        .unwrap_or_else(|| panic!("{name} was not skipped: {report:?}"))
         .why
         .to_string()
 }

@@ -17,10 +17,10 @@ use crate::{
 impl Negotiation {
     /// Handles the first stanza of an authenticated client, which must bind a resource.
     pub(super) async fn bind(&mut self, request: &Stanza) -> Result<Step, ConnectionError> {
-        let bind = request
-            .find("bind", ns::BIND)
-            .filter(|_| request.kind == Kind::Iq(IqType::Set));
-        let Some(bind) = bind else { return Err(not_authorized()) };
+        if request.kind != Kind::Iq(IqType::Set) {
+        return Err(not_authorized());
+        }
+        let bind = request.find("bind", ns::BIND).ok_or_else(not_authorized)?;
         let resource = bind.to_element().find("resource", ns::BIND).map(Element::own_text);
         self.user_agent.set_resource(resource.as_deref());
         match self.bind_resource(resource.as_deref(), false).await? {
@@ -38,7 +38,10 @@ impl Negotiation {
         }
     }
 
-    /// Binds the requested resource, or a random one. The stream ends if the account was changed since the login.
+    /// Binds the requested resource, or a random one if none was requested.
+    ///
+    /// The inner error rejects only this request. The outer error closes the stream, which happens if the account has
+    /// changed since authentication.
     pub(super) async fn bind_resource(
         &mut self,
         resource: Option<&str>,
@@ -48,7 +51,7 @@ impl Negotiation {
         let account = self.find_account(authenticated);
         let requested = resource.filter(|resource| !resource.is_empty());
         let mut resource = requested.map_or_else(random_id, str::to_owned);
-        // The suffix keeps a device password from taking over another device's resource.
+        // The suffix prevents a client with a device password from hijacking another device's resource.
         if let Some(device) = authenticated
             .device
             .as_ref()
@@ -56,6 +59,7 @@ impl Negotiation {
         {
             resource += device;
         }
+
         match self.server.authenticator.is_device_revoked(authenticated).await {
             Ok(false) => {}
             Ok(true) => return Err(outdated_login().into()),
@@ -67,6 +71,7 @@ impl Negotiation {
                     .unavailable("checking a device", &error)));
             }
         }
+
         let full = match full_jid(&account.jid, &resource) {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
@@ -104,12 +109,11 @@ impl Negotiation {
                 .unwrap_or_default()
                 .into(),
             software: self.user_agent.software.clone(),
-            // A device with its own password keeps the name that its user has given it.
-            device: self
-                .user_agent
-                .device
-                .clone()
-                .filter(|_| authenticated.device.is_none()),
+            // A device with its own password keeps its user-assigned name.
+            device: match authenticated.device {
+            Some(_) => None,
+            None => self.user_agent.device.clone(),
+            },
             bound_at: SystemClock.now(),
             credentials_version: authenticated.credentials_version,
             revocations_version: authenticated.revocations_version,
@@ -117,7 +121,7 @@ impl Negotiation {
         }
     }
 
-    /// Moves the stream that `<resume/>` names to this connection.
+    /// Moves the stream identified by `<resume/>` to this connection.
     pub(super) fn take_over<'request>(
         &self,
         authenticated: &Grant<Authenticated>,
@@ -131,7 +135,7 @@ impl Negotiation {
         })
     }
 
-    /// Handles `<resume/>`, which replaces the binding of a resource.
+    /// Handles `<resume/>`, which a client sends instead of binding a resource.
     pub(super) async fn resume(&mut self, request: &Element) -> Result<Step, ConnectionError> {
         let Some(authenticated) = &self.authenticated else {
             return Err(not_authorized());
@@ -160,11 +164,11 @@ impl Negotiation {
     /// Completes the negotiation.
     pub(super) fn bound(&mut self, bound: BoundStream) -> Step {
         if let Some(former) = self.former_resource.take() {
-            // Without its push registration the sleeping session ends.
+            // Moving the push registration to the new session ends the hibernating one.
             let (router, session) = (self.server.router.clone(), bound.session.clone());
             tokio::spawn(async move {
                 if let Err(error) = router.hibernation().assign_push(&router, &session, Some(&former)).await {
-                    tracing::warn!(target: "c2s", %error, "could not move a push registration to a new session");
+                    tracing::warn!(target: "c2s", %error, "failed to move push registration to new session");
                 }
             });
         }

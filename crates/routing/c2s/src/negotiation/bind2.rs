@@ -1,4 +1,4 @@
-//! XEP-0386: Bind 2. Binds a resource and enables other features as a part of the login.
+//! Bind 2 (XEP-0386): binds a resource and enables features as part of the SASL2 exchange.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use protocol::{Element, Jid, ns};
@@ -8,16 +8,17 @@ use stream::{ConnectionError, random_id};
 use super::Negotiation;
 use crate::{bound_stream::BoundStream, stream_management::StreamManagement};
 
-/// Longest tag in bytes that becomes a part of the resource.
+/// Maximum length of a client tag that is included in the resource.
 const TAG_MAX_BYTES: usize = 64;
-/// Bytes of the hash that makes a client's resource unique.
+/// Number of hash bytes used to make a client's resource unique.
 const SUFFIX_BYTES: usize = 9;
-/// Length in bytes from which the id of a client is taken to be random. XEP-0388 asks for a UUID.
+/// Client IDs of at least this length are assumed to be random. XEP-0388 calls for a UUID.
 const RANDOM_ID_BYTES: usize = 32;
 
 impl Negotiation {
-    /// Binds a resource made of the client's tag and its id, and enables the requested features. The reply is
-    /// `<bound/>` or `<failed/>`.
+    /// Binds a resource derived from the client's tag and ID, and enables the requested features.
+    ///
+    /// Returns `<bound/>` together with the stream, or `<failed/>`.
     pub(super) async fn bind2(
         &mut self,
         request: &Element,
@@ -52,8 +53,9 @@ impl Negotiation {
     }
 }
 
-/// Returns the resource of a client. It is always the same, so that a new stream replaces the old one, and does not
-/// reveal the client's id. A tag that cannot be a part of it is left out.
+/// Derives a resource from the client's tag and ID, omitting the tag if it is unusable.
+///
+/// The result is stable for a given ID, so a new stream replaces the old one, but it does not reveal the ID.
 fn resource(tag: &str, client: Option<&str>) -> String {
     let suffix = match client {
         Some(client) => URL_SAFE_NO_PAD.encode(&Sha256::digest(client.as_bytes())[..SUFFIX_BYTES]),
@@ -66,7 +68,7 @@ fn resource(tag: &str, client: Option<&str>) -> String {
     if is_resource(&resource) { resource } else { suffix }
 }
 
-/// Whether a JID can have this resource (RFC 7622 §3.4).
+/// Returns whether `text` is a valid resourcepart (RFC 7622 §3.4).
 fn is_resource(text: &str) -> bool {
     Jid::from_parts(None, "localhost", Some(text)).is_ok()
 }

@@ -1,4 +1,4 @@
-//! Stream features in each state of a stream (RFC 6120 §4.3.2).
+//! Stream features offered at each stage of negotiation (RFC 6120 §4.3.2).
 
 use std::time::Duration;
 
@@ -19,8 +19,10 @@ impl Negotiation {
         self.write_with_limits(features);
     }
 
-    /// Writes the features of a stream whose resource was bound by its login: those that are not in use yet (XEP-0388
-    /// §2.6.1). Otherwise clients would bind a second resource, or try to enable stream management again.
+    /// Writes the features that remain available after an inline bind (XEP-0388 §2.6.1).
+    ///
+    /// Advertising those already in use would cause clients to bind a second resource or enable stream management
+    /// again.
     pub(super) fn write_features_after_bind(&mut self, bound: &BoundStream) {
         let mut features = self.features_after_authentication();
         features.retain(|feature| match feature.ns.as_str() {
@@ -61,7 +63,7 @@ impl Negotiation {
         features
     }
 
-    /// XEP-0478: the limits of the parser and the timers.
+    /// Builds the feature that advertises the stanza size and idle limits (XEP-0478).
     fn limits(&self) -> Element {
         let settings = &self.settings;
         let limits = match self.authenticated {

@@ -10,7 +10,7 @@ use stream::{ConnectionError, header};
 use super::Negotiation;
 
 impl Negotiation {
-    /// Reads the client's header, and answers with this server's and the stream features.
+    /// Reads the client's stream header and responds with our header and stream features.
     pub(super) async fn open(&mut self) -> Result<(), ConnectionError> {
         let Frame::Open(header) = self.next_frame().await? else {
             return Err(StreamError::new(StreamCondition::BadFormat).into());
@@ -33,17 +33,19 @@ impl Negotiation {
         {
             return Ok(());
         }
-        let text = "users cannot log in from your network";
+        let text = "logins from your network are not allowed";
         Err(StreamError::with_text(StreamCondition::PolicyViolation, text))
     }
 
-    /// RFC 7395 §3.9: an HTTP connection cannot be encrypted later. Without this error, the client would see no way to
-    /// log in, and no reason.
+    /// Rejects an unencrypted HTTP connection if TLS is required.
+    ///
+    /// Such a connection cannot be upgraded (RFC 7395 §3.9), so the client would otherwise be left with no way to log
+    /// in and no explanation.
     fn check_encryption(&self) -> Result<(), StreamError> {
         if self.peer.is_encrypted() || !self.settings.is_tls_required || self.can_start_tls() {
             return Ok(());
         }
-        let text = "this connection is not encrypted; use an address that begins with wss:// or https://";
+        let text = "this connection is not encrypted; use a wss:// or https:// URL";
         Err(StreamError::with_text(StreamCondition::PolicyViolation, text))
     }
 
@@ -51,20 +53,20 @@ impl Negotiation {
         header::check_version(header)?;
         let host = header::requested_host(header, |domain| self.server.router.hosts().contains(domain))?;
         if self.host.as_ref().is_some_and(|before| *before != host) {
-            let text = "a stream keeps its host when it is restarted";
+            let text = "the host must not change on stream restart";
             return Err(StreamError::with_text(StreamCondition::HostUnknown, text));
         }
         self.host = Some(host);
         match (&self.authenticated, from) {
             (Some(authenticated), Some(from)) if from.to_bare() != authenticated.jid => Err(StreamError::with_text(
                 StreamCondition::InvalidFrom,
-                "you authenticated as somebody else",
+                "the from attribute does not match the authenticated JID",
             )),
             _ => Ok(()),
         }
     }
 
-    /// Writes this server's header. Without a known host it comes from the first one.
+    /// Writes our stream header, falling back to the first virtual host if the client has not requested a valid one.
     pub(super) fn write_header(&mut self, to: Option<&Jid>) {
         let from = match &self.host {
             Some(host) => host.domain().to_owned(),

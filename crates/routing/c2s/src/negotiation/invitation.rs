@@ -1,5 +1,6 @@
-//! XEP-0445: Pre-Authenticated In-Band Registration. A client sends the token of an invitation, and may then register
-//! an account although registration is not open to everybody.
+//! Pre-Authenticated In-Band Registration (XEP-0445).
+//!
+//! A client that presents an invitation token may register an account even when open registration is disabled.
 
 use auth::{InvitationToken, LoginKind, admission::on_behalf_of};
 use protocol::{Condition, StanzaError};
@@ -10,22 +11,21 @@ use super::{
     register::{Answer, unavailable},
 };
 
-/// A valid invitation.
+/// An invitation whose token has been verified.
 #[derive(Debug, Clone)]
 pub(super) struct Invited {
-    /// Hash of its token.
     pub(super) token_hash: [u8; 32],
-    /// The invitation, as it was when the client sent the token.
+    /// Snapshot taken when the client presented the token.
     pub(super) invitation: Invitation,
 }
 
 impl Negotiation {
-    /// Whether the client may send the token of an invitation.
+    /// Returns whether the client may present an invitation token.
     pub(super) fn may_be_invited(&self) -> bool {
         self.settings.accepts_invitations && self.peer.is_encrypted()
     }
 
-    /// Checks a token. Its expiry time counts only now, not when the person has filled in the form (§5).
+    /// Verifies an invitation token. Expiry is checked only here, and not again when the form is submitted (§5).
     pub(super) async fn accept_invitation(&mut self, token: &str) -> Answer {
         if let Some(text) = self.registration_obstacle() {
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
@@ -45,7 +45,7 @@ impl Negotiation {
             let address = self.peer.address.ip();
             let authenticator = &self.server.authenticator;
             authenticator.count_wrong_secret(LoginKind::Xmpp, address, token);
-            let text = "the invitation is not valid, or not any more: ask for another one";
+            let text = "the invitation is invalid or has expired; ask for a new one";
             return Err(StanzaError::with_text(Condition::ItemNotFound, text));
         };
         self.allow_time_for_form();

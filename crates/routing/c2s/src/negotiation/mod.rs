@@ -1,12 +1,12 @@
-//! Negotiation of a client stream, from the first header to the bound resource (RFC 6120 §4–§7).
+//! Client stream negotiation, from the first stream header to resource binding (RFC 6120 §4–§7).
 //!
-//! | state of the stream | allowed |
+//! | Stream state | Permitted requests |
 //! |---|---|
-//! | not encrypted, TLS required | `<starttls/>` |
-//! | encrypted | SASL, SASL2, registration if it is open or the client is invited |
-//! | authenticated | binding a resource, or resuming a stream |
+//! | Unencrypted, TLS required | `<starttls/>` |
+//! | Encrypted | SASL, SASL2, and registration if it is open or the client is invited |
+//! | Authenticated | Resource binding or stream resumption |
 //!
-//! All steps together have a time limit (`time_limit`).
+//! A single deadline covers the entire negotiation.
 
 mod bind;
 mod bind2;
@@ -37,47 +37,47 @@ use invitation::Invited;
 use time_limit::TimeLimit;
 use user_agent::UserAgent;
 
-/// Maximum size of all answers before a resource is bound, in bytes. A login needs a few thousand. Anybody can open
-/// streams, and answers that are not read stay in memory.
+/// Maximum total size of the responses sent before resource binding. A normal login needs a few kilobytes.
+///
+/// Anyone can open a stream, and responses stay in memory until the client reads them.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
 
-/// A stream without a bound resource.
+/// A client stream that has not yet bound a resource.
 pub(crate) struct Negotiation {
     server: Arc<Server>,
     settings: Arc<Settings>,
     /// `None` only during the TLS handshake.
     connection: Option<Box<dyn Connection>>,
     peer: Peer,
-    /// Whether this server has sent its header. An error must come after one.
+    /// Whether our stream header has been sent, which must happen before any stream error.
     has_header: bool,
-    /// The requested domain. The first header decides.
+    /// The virtual host requested in the first stream header.
     host: Option<Jid>,
     login: PendingLogin,
     authenticated: Option<Grant<Authenticated>>,
-    /// The account of an authenticated client. It tells when the stream must end.
+    /// The authenticated account, watched for changes that invalidate the login.
     account: Option<Arc<Account>>,
     user_agent: UserAgent,
-    /// Resource of the sleeping session whose stream the client could not resume.
+    /// Resource of the hibernating session that the client failed to resume.
     former_resource: Option<String>,
     sasl_failures: u32,
     has_requested_form: bool,
     has_registered: bool,
-    /// The invitation that the client has named for its registration.
+    /// The invitation that the client presented in order to register.
     invitation: Option<Invited>,
-    /// Number of refused registrations.
     refused_registrations: u32,
-    /// Size of the answers so far.
+    /// Total size of the responses sent so far.
     answer_bytes: usize,
     time_limit: TimeLimit,
 }
 
-/// Result of one step.
+/// Outcome of one negotiation step.
 pub(crate) enum Step {
-    /// The stream continues.
+    /// Negotiation continues on the same stream.
     Continue,
     /// A new stream header must follow (RFC 6120 §4.3.3).
     Restart,
-    /// The resource is bound.
+    /// Negotiation is complete.
     Bound(Box<BoundStream>),
 }
 
@@ -106,7 +106,7 @@ impl Negotiation {
         }
     }
 
-    /// Negotiates until the time limit. On `None` the connection is closed.
+    /// Runs the negotiation. If it fails or times out, closes the connection and returns `None`.
     pub(crate) async fn run(mut self, begin: Begin) -> Option<(BoundStream, Box<dyn Connection>)> {
         let (stopping, time_limit) = (self.server.stopping.clone(), self.time_limit.clone());
         let login = self.login.clone();
@@ -129,16 +129,17 @@ impl Negotiation {
                 None
             }
             Err(ConnectionError::Lost(error)) => {
-                tracing::debug!(target: "c2s", %error, "a connection ended before it was bound");
+                tracing::debug!(target: "c2s", %error, "connection lost before resource binding");
                 None
             }
         }
     }
 
-    /// RFC 6120 §4.9.3.4. A client that has not even sent its stream header gets no reason: it costs no more time.
+    /// Builds the timeout error (RFC 6120 §4.9.3.4). A client that never sent a stream header is disconnected without a
+    /// stream error, to avoid spending more time on it.
     fn timed_out(&self) -> ConnectionError {
         if self.has_header {
-            let text = "the login took too long";
+            let text = "login timed out";
             return StreamError::with_text(StreamCondition::ConnectionTimeout, text).into();
         }
         base::metrics::C2S_NEGOTIATIONS_FAILED
@@ -147,14 +148,15 @@ impl Negotiation {
         io::Error::from(io::ErrorKind::TimedOut).into()
     }
 
-    /// Ends the stream for another one. Does not wait until the client has read the reason: that would keep the memory.
+    /// Closes an evicted stream. Does not wait for the client to read the error, as that would delay freeing the
+    /// memory.
     async fn make_room(self) {
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
         base::metrics::C2S_NEGOTIATIONS_FAILED
             .with(error.condition.as_str())
             .increment();
-        // It is sent in any case, unless the client does not read.
+        // A single poll is enough to send the error, unless the client has stopped reading.
         let _ = timeout(Duration::ZERO, self.close(&error)).await;
     }
 
@@ -194,18 +196,19 @@ impl Negotiation {
         }
     }
 
-    /// Ends a stream whose client sends many requests without finishing its login.
+    /// Accounts for newly written responses, and fails if the client has sent too many requests without completing its
+    /// login.
     fn count_answers(&mut self) -> Result<(), ConnectionError> {
         self.answer_bytes += self.connection().take_bytes_written();
         if self.answer_bytes > ANSWER_BYTES_MAX {
-            let text = "too many requests before a resource is bound";
+            let text = "too many requests before resource binding";
             return Err(ConnectionError::policy_violation(text));
         }
         Ok(())
     }
 
-    /// Reads the next frame. If the client has authenticated, and its account is locked, deleted or gets another
-    /// password meanwhile, the stream ends.
+    /// Reads the next frame. Fails if the authenticated account is locked, deleted or given a new password in the
+    /// meantime.
     async fn next_frame(&mut self) -> Result<Frame, ConnectionError> {
         let Some(account) = self.account.clone() else {
             return self.connection().next_frame().await;
@@ -217,10 +220,10 @@ impl Negotiation {
         }
     }
 
-    /// Decides whether a frame is allowed now.
+    /// Dispatches a frame, rejecting it if it is not allowed in the current state.
     async fn step(&mut self, frame: Frame) -> Result<Step, ConnectionError> {
         match frame {
-            Frame::Open(_) => Err(ConnectionError::policy_violation("no new stream header is allowed now")),
+            Frame::Open(_) => Err(ConnectionError::policy_violation("unexpected stream header")),
             Frame::Close => Err(self.on_closed().await),
             Frame::Element(element) => self.element(&element).await,
             Frame::Stanza(stanza) if self.authenticated.is_some() => self.bind(&stanza).await,
@@ -234,7 +237,7 @@ impl Negotiation {
         let may_authenticate = self.authenticated.is_none() && (is_encrypted || !self.settings.is_tls_required);
         match (element.ns.as_str(), element.name.as_str()) {
             (ns::TLS, "starttls") if self.can_start_tls() && self.authenticated.is_none() => self.starttls().await,
-            (ns::TLS, _) => Err(ConnectionError::policy_violation("the stream is encrypted already")),
+            (ns::TLS, _) => Err(ConnectionError::policy_violation("the stream is already encrypted")),
             (ns::SASL, "auth") if !may_authenticate && self.authenticated.is_none() => {
                 self.refuse_unencrypted();
                 Ok(Step::Continue)
@@ -243,17 +246,17 @@ impl Negotiation {
             (ns::SASL2, "authenticate") if may_authenticate => self.sasl2(element).await,
             (ns::SASL, _) if may_authenticate => self.sasl_without_exchange(element),
             (ns::STREAM_MANAGEMENT, "resume") if self.authenticated.is_some() => self.resume(element).await,
-            // XEP-0198 §3: too early, but no reason to end the stream.
+            // XEP-0198 §3: a premature request is not fatal to the stream.
             (ns::STREAM_MANAGEMENT, name) if self.authenticated.is_some() || matches!(name, "enable" | "resume") => {
                 self.connection().write_element(&failed(Condition::UnexpectedRequest));
                 Ok(Step::Continue)
             }
-            (ns::SASL | ns::SASL2, _) => Err(ConnectionError::policy_violation("no authentication is expected now")),
+            (ns::SASL | ns::SASL2, _) => Err(ConnectionError::policy_violation("unexpected authentication request")),
             _ => Err(not_authorized()),
         }
     }
 
-    /// The client has closed the stream. It gets a closing tag, too (RFC 6120 §4.4).
+    /// Responds to the client's closing tag with our own (RFC 6120 §4.4).
     async fn on_closed(&mut self) -> ConnectionError {
         if let Some(connection) = self.connection.take() {
             close(connection, None).await;
@@ -261,8 +264,10 @@ impl Negotiation {
         ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())
     }
 
-    /// Runs an expensive step when it is its turn. The time that it has waited is given back to the client. Otherwise,
-    /// in a long queue, each login would begin just before its time is over.
+    /// Runs an expensive step under admission control.
+    ///
+    /// Time spent queuing is added to the deadline. Otherwise, a long queue would admit every login just before it
+    /// times out.
     fn in_turn<T, F: Future<Output = T>>(&self, step: LoginStep, work: F) -> impl Future<Output = T> + use<T, F> {
         let (login, time_limit, asked) = (self.login.clone(), self.time_limit.clone(), Instant::now());
         let work = Box::pin(work);
@@ -278,23 +283,23 @@ impl Negotiation {
     fn connection(&mut self) -> &mut dyn Connection {
         self.connection
             .as_deref_mut()
-            .expect("only the TLS handshake takes the connection, and it puts it back or ends the stream")
+            .expect("connection is present outside the TLS handshake")
     }
 
     fn host(&self) -> &Jid {
         self.host
             .as_ref()
-            .expect("the first header sets the host before anything else is read")
+            .expect("host is set by the first stream header")
     }
 
-    /// Records that the client has authenticated.
+    /// Records a successful authentication and releases the pending login slot.
     fn set_authenticated(&mut self, authenticated: Grant<Authenticated>) {
         self.account = Some(self.find_account(&authenticated));
         self.authenticated = Some(authenticated);
         self.login.finish();
     }
 
-    /// The account of an authenticated client, with its limits if it is young or a guest.
+    /// Returns the client's account, with the limits for new accounts or guests applied where appropriate.
     fn find_account(&self, authenticated: &Grant<Authenticated>) -> Arc<Account> {
         if authenticated.is_self_test {
             return Arc::new(Account::self_test(authenticated.jid.clone()));

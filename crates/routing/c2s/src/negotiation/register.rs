@@ -1,4 +1,4 @@
-//! XEP-0077: In-Band Registration, if the operator allows it or the client is invited. Only on encrypted streams.
+//! In-Band Registration (XEP-0077), available on encrypted streams if registration is open or the client is invited.
 
 use std::{io, mem, time::Duration};
 
@@ -15,27 +15,27 @@ use stream::ConnectionError;
 
 use super::{Negotiation, Step, not_authorized};
 
-/// Refused registrations on one stream. Each tells whether a name is taken, or costs time for the password.
+/// Maximum number of rejected registrations per stream. Each attempt reveals whether a username is taken or spends CPU
+/// time on the password.
 const REFUSED_MAX: u32 = 3;
 
-/// Payload of the answer to a registration request.
+/// The optional result payload, or the error, for a registration request.
 pub(super) type Answer = Result<Option<Element>, StanzaError>;
 
 impl Negotiation {
-    /// Whether the client may register an account now.
     fn can_register(&self) -> bool {
         (self.settings.is_registration_open || self.invitation.is_some()) && self.peer.is_encrypted()
     }
 
-    /// Stream features for clients that can register an account. Clients look for the first one even if they are
-    /// invited.
+    /// Returns the stream features that advertise registration. Even invited clients look for the basic XEP-0077
+    /// feature.
     pub(super) fn registration_features(&self) -> Vec<Element> {
         let mut names = Vec::new();
         if self.peer.is_encrypted() && (self.settings.is_registration_open || self.settings.accepts_invitations) {
             names.push(ns::REGISTER_FEATURE);
         }
         if self.may_be_invited() {
-            // COMPAT: older clients look for the name that the feature had in a draft.
+            // COMPAT: older clients look for the draft namespace.
             names.extend([ns::REGISTER_TOKEN, ns::REGISTER_TOKEN_DRAFT]);
         }
         names.into_iter().map(|name| Element::new("register", name)).collect()
@@ -50,7 +50,11 @@ impl Negotiation {
             let answer = self.accept_invitation(&token).await;
             return Ok(self.answer_registration(request, answer));
         }
-        let query = request.find("query", ns::REGISTER).filter(|_| self.can_register());
+        if !self.can_register() {
+        return Err(not_authorized());
+        }
+
+        let query = request.find("query", ns::REGISTER);
         let (Some(query), Kind::Iq(kind @ (IqType::Get | IqType::Set))) = (query, request.kind) else {
             return Err(not_authorized());
         };
@@ -70,9 +74,9 @@ impl Negotiation {
 
     fn instructions(&self) -> &'static str {
         if self.invitation.is_none() && self.server.authenticator.settings().registration.needs_approval {
-            "Choose a name and a password. You can log in when an administrator has approved the account."
+            "Choose a username and password. You can log in once an administrator has approved your account."
         } else {
-            "Choose a name and a password."
+            "Choose a username and password."
         }
     }
 
@@ -84,13 +88,13 @@ impl Negotiation {
         Step::Continue
     }
 
-    /// Starts the time limit anew, and longer: clients keep the stream open while a person fills in the form.
+    /// Pushes back the deadline, because clients keep the stream open while the user fills in the form.
     pub(super) fn allow_time_for_form(&self) {
         let duration = Duration::from_secs(self.settings.registration_secs);
         self.time_limit.restart(duration);
     }
 
-    /// Handles a submitted form, and counts it if it is refused.
+    /// Handles a submitted form, counting a rejection toward the per-stream limit.
     async fn submit(&mut self, filled: &SubmittedForm) -> Result<Answer, ConnectionError> {
         if let Some(text) = self.registration_obstacle() {
             return Ok(Err(StanzaError::with_text(Condition::ResourceConstraint, text)));
@@ -103,19 +107,20 @@ impl Negotiation {
         Ok(answer)
     }
 
-    /// Reason why this client cannot register now, whatever the form says. More accounts and more tries need more
-    /// connections, and those are limited.
+    /// Returns an error message if the client has hit a registration limit, regardless of the form's contents.
+    ///
+    /// The per-stream limits force a client to reconnect, which subjects it to the connection limits.
     pub(super) fn registration_obstacle(&self) -> Option<&'static str> {
         if self.has_registered {
-            Some("one account for a connection; connect again for another")
+            Some("only one account can be registered per connection; reconnect to register another")
         } else if self.refused_registrations >= REFUSED_MAX {
-            Some("too many refused registrations on one connection; connect again")
+            Some("too many rejected registrations on this connection; reconnect and try again")
         } else if self
             .server
             .authenticator
             .is_address_blocked(LoginKind::Xmpp, self.peer.address.ip())
         {
-            Some("too many failed tries from this address; try again in an hour")
+            Some("too many failed attempts from this IP address; try again in an hour")
         } else {
             None
         }
@@ -129,6 +134,7 @@ impl Negotiation {
         let (Some(_), Some(host)) = (jid.local(), self.server.router.hosts().id(jid.domain())) else {
             return Ok(Err(Condition::NotAcceptable.into()));
         };
+
         let (authenticator, invited) = (self.server.authenticator.clone(), self.invitation.clone());
         let applicant = Applicant {
             host,
@@ -141,7 +147,7 @@ impl Negotiation {
             Ok(grant) => grant,
             Err(denial) => return Ok(Err(StanzaError::with_text(Condition::NotAllowed, denial.to_string()))),
         };
-        // No keys are derived for a client that has gone.
+        // Abandon key derivation if the client disconnects.
         let prepared = tokio::select! {
             prepared = Box::pin(authenticator.prepare_registration(grant)) => prepared,
             () = self.connection().closed() => return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into()),
@@ -150,6 +156,7 @@ impl Negotiation {
             Ok(registered) => registered,
             Err(error) => return Ok(Err(refusal(&error))),
         };
+
         self.server.router.accounts().forget_account(&jid);
         self.has_registered = true;
         if let Some((inviter, address)) = invited.and_then(|it| it.invitation.account)
@@ -183,7 +190,7 @@ fn not_acceptable(text: String) -> StanzaError {
 }
 
 pub(super) fn unavailable(error: &StorageError) -> StanzaError {
-    tracing::warn!(target: "registration", %error, "could not create an account");
-    let text = "the server's database does not answer; try again later";
+    tracing::warn!(target: "registration", %error, "failed to create account");
+    let text = "the server's database is unavailable; try again later";
     StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait)
 }

@@ -1,4 +1,6 @@
-//! SASL (RFC 6120 §6). One exchange at a time, on an encrypted stream unless the settings allow others.
+//! SASL authentication (RFC 6120 §6).
+//!
+//! A stream runs one exchange at a time and must be encrypted first, unless TLS is configured as optional.
 
 use auth::{
     Authenticated, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange, admission::Grant,
@@ -13,7 +15,8 @@ use transport::{ClientCertificate, TlsVersion, Verdict};
 use super::{LoginStep, Negotiation, Step};
 
 impl Negotiation {
-    /// Mechanisms and channel bindings (XEP-0440) for this connection. Others are not accepted.
+    /// Returns the features that advertise this connection's mechanisms and channel binding types (XEP-0440). No others
+    /// are accepted.
     pub(super) fn sasl_features(&self) -> Vec<Element> {
         let connection = self.connection_info();
         let offered = self.server.authenticator.offered(&connection);
@@ -33,7 +36,7 @@ impl Negotiation {
         features
     }
 
-    /// Handles `<auth/>` and the exchange after it, up to `<success/>` or `<failure/>`.
+    /// Handles `<auth/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl(&mut self, auth: &Element) -> Result<Step, ConnectionError> {
         let initial = match payload::decode(&auth.own_text()) {
             Ok(initial) => initial,
@@ -65,7 +68,7 @@ impl Negotiation {
         }
     }
 
-    /// The exchange with the server's own self-test. Rules and hooks are about users, so they are not asked.
+    /// Authenticates the server's self-test client, bypassing the login rules and hooks that apply to users.
     async fn self_test_exchange(&mut self) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
         let (authenticator, host) = (self.server.authenticator.clone(), self.host().clone());
         let data = authenticator.self_test_challenge();
@@ -77,7 +80,7 @@ impl Negotiation {
         self.exchange(step, ns::SASL).await
     }
 
-    /// Continues an exchange until it has succeeded or failed. `ns` is the namespace of SASL or SASL2.
+    /// Drives an exchange to success or failure. `ns` is the SASL or SASL2 namespace.
     pub(super) async fn exchange(
         &mut self,
         mut step: Exchange,
@@ -95,7 +98,7 @@ impl Negotiation {
                 }
                 Exchange::Failure(failure) => return Ok(Err(failure)),
                 Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {
-                    // The client has sent no initial response, so its account is looked up now.
+                    // The client sent no initial response, so the expensive account lookup happens in this step.
                     Ok(response) if data.is_empty() => {
                         self.in_turn(LoginStep::Authenticate, exchange.respond(&response)).await
                     }
@@ -112,27 +115,27 @@ impl Negotiation {
         Ok(Step::Continue)
     }
 
-    /// Counts a failed attempt. Too many end the stream.
+    /// Records a failed attempt, and returns a stream error once the limit is reached.
     pub(super) fn count_failure(&mut self) -> Result<(), StreamError> {
         base::metrics::C2S_SASL_FAILURES.increment();
         self.sasl_failures += 1;
         if self.sasl_failures < self.settings.sasl_tries {
             return Ok(());
         }
-        let text = "too many failed logins on one stream";
+        let text = "too many failed authentication attempts on this stream";
         Err(StreamError::with_text(StreamCondition::PolicyViolation, text))
     }
 
-    /// Answers a `<response/>` or `<abort/>` outside an exchange.
+    /// Rejects a `<response/>` or `<abort/>` received outside an exchange.
     pub(super) fn sasl_without_exchange(&mut self, element: &Element) -> Result<Step, ConnectionError> {
         let failure = match element.name.as_str() {
             "abort" => Failure::new(FailureCondition::Aborted, "no authentication exchange is in progress"),
-            _ => Failure::malformed("no authentication exchange is in progress; begin with <auth/>"),
+            _ => Failure::malformed("no authentication exchange is in progress; send <auth/> first"),
         };
         self.sasl_failed(&failure)
     }
 
-    /// Properties of the connection that authentication depends on.
+    /// Collects the connection details that the authenticator needs.
     pub(super) fn connection_info(&self) -> ConnectionInfo {
         let tls = self.peer.tls();
         ConnectionInfo {
@@ -150,7 +153,7 @@ impl Negotiation {
     }
 }
 
-/// The identities in a client certificate, if it is trusted for clients.
+/// Extracts the identity from a certificate, provided that it is trusted for client authentication.
 fn identity(certificate: &ClientCertificate) -> Option<ClientIdentity> {
     (certificate.verdict == Verdict::Client).then(|| ClientIdentity {
         xmpp_addresses: certificate.xmpp_addresses.clone(),
@@ -158,7 +161,7 @@ fn identity(certificate: &ClientCertificate) -> Option<ClientIdentity> {
     })
 }
 
-/// Number of a TLS version on the wire (RFC 8446 §4.2.1).
+/// Returns the wire encoding of a TLS version (RFC 8446 §4.2.1).
 fn wire_version(version: TlsVersion) -> u16 {
     match version {
         TlsVersion::Tls12 => 0x0303,

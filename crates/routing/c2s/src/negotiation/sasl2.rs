@@ -1,5 +1,7 @@
-//! XEP-0388: Extensible SASL Profile. One exchange authenticates the client, binds a resource (XEP-0386) or resumes a
-//! stream (XEP-0198), issues a token (XEP-0484) and upgrades stored keys (XEP-0480).
+//! Extensible SASL Profile, or SASL2 (XEP-0388).
+//!
+//! A single exchange authenticates the client and can also bind a resource (XEP-0386) or resume a stream (XEP-0198),
+//! issue a FAST token (XEP-0484), and upgrade the stored SCRAM keys (XEP-0480).
 
 use auth::{Authenticated, IssuedToken, TokenRequest, TokenUse, Upgrade, admission::Grant};
 use protocol::{
@@ -16,26 +18,26 @@ use crate::{
     resume::{ResumeError, unacked},
 };
 
-/// Namespace of the payloads of `UPGR-SCRAM-…` (XEP-0480 §4).
+/// Namespace for `UPGR-SCRAM-…` task payloads (XEP-0480 §4).
 const SCRAM_UPGRADE: &str = "urn:xmpp:scram-upgrade:0";
 
-/// Contents of `<authenticate/>`.
+/// A parsed `<authenticate/>` element.
 struct AuthenticateRequest<'a> {
     initial: Option<Vec<u8>>,
+    /// The client ID from `<user-agent/>`.
     client: Option<&'a str>,
     bind: Option<&'a Element>,
     resume: Option<&'a Element>,
+    /// The mechanism for which the client requests a FAST token.
     token: Option<&'a str>,
     fast: Option<&'a Element>,
     upgrades: Vec<Upgrade>,
 }
 
-/// Results of a login besides the authentication.
+/// Outcome of the inline bind or resume request.
 enum Inline {
     Nothing,
-    /// It bound a resource.
     Bound(Box<BoundStream>),
-    /// It resumed an earlier stream.
     Resumed(Box<BoundStream>),
 }
 
@@ -84,7 +86,7 @@ impl<'a> AuthenticateRequest<'a> {
 }
 
 impl Negotiation {
-    /// `<authentication/>` with all features that can be used inline.
+    /// Builds the `<authentication/>` stream feature, which lists everything that can be negotiated inline.
     pub(super) fn sasl2_feature(&self, offered: &[Mechanism]) -> Element {
         let mechanism = |ns: &str, name: &str| Element::new("mechanism", ns).text(name);
         let features = self.server.router.features().inline_features();
@@ -107,7 +109,7 @@ impl Negotiation {
             .child(inline)
     }
 
-    /// Handles `<authenticate/>` and the exchange after it, up to `<success/>` or `<failure/>`.
+    /// Handles `<authenticate/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl2(&mut self, authenticate: &Element) -> Result<Step, ConnectionError> {
         let request = match AuthenticateRequest::parse(authenticate) {
             Ok(request) => request,
@@ -128,7 +130,8 @@ impl Negotiation {
                 None => authenticator.start(&connection, mechanism, initial).await,
             }
         };
-        // Anybody can ask to resume, but only the client of a stream knows its id.
+        // Grant resumption priority only for a valid ID: anyone can send `<resume/>`, but only the stream's owner knows
+        // its ID.
         let step = match request.resume.and_then(|resume| resume.get("previd")) {
             Some(id) if self.server.resumptions.contains(id) => LoginStep::Resume,
             _ => LoginStep::Authenticate,
@@ -138,6 +141,7 @@ impl Negotiation {
             Ok(authenticated) => authenticated,
             Err(failure) => return self.sasl2_failed(&failure),
         };
+
         if let Err(failure) = self.upgrade(&mut authenticated, &request).await? {
             return self.sasl2_failed(&failure);
         }
@@ -199,8 +203,9 @@ impl Negotiation {
         }
     }
 
-    /// Resumes a stream if requested. If that is not possible, binds a resource if requested. Also returns the elements
-    /// for `<success/>`.
+    /// Processes the inline requests, trying resumption first and falling back to resource binding.
+    ///
+    /// Returns the elements to include in `<success/>`, and the outcome.
     async fn inline(&mut self, request: &AuthenticateRequest<'_>) -> Result<(Vec<Element>, Inline), ConnectionError> {
         let mut replies = Vec::new();
         if let (Some(resume), Some(authenticated)) = (request.resume, &self.authenticated) {
@@ -226,7 +231,7 @@ impl Negotiation {
         Ok((replies, inline))
     }
 
-    /// XEP-0480: the client sends keys that its account does not have yet.
+    /// Runs the upgrade tasks through which the client supplies SCRAM keys that its account lacks (XEP-0480).
     async fn upgrade(
         &mut self,
         authenticated: &mut Grant<Authenticated>,
@@ -248,14 +253,16 @@ impl Negotiation {
                 .write_element(&proceed.child(Element::new("tasks", ns::SASL2).child(task)));
             let next = self.next_element("next").await?;
             if next.get("task") != Some(upgrade.as_str()) {
-                return Ok(Err(Failure::malformed("this is not the requested task")));
+                return Ok(Err(Failure::malformed("unexpected SASL2 task")));
             }
+
             let task_data = self.server.authenticator.begin_upgrade(upgrade);
             let salt = Element::new("salt", SCRAM_UPGRADE)
                 .attr("iterations", task_data.iterations.to_string())
                 .text(payload::encode(&task_data.salt));
             self.connection()
                 .write_element(&Element::new("task-data", ns::SASL2).child(salt));
+
             let data = self.next_element("task-data").await?;
             let hash = data
                 .find("hash", SCRAM_UPGRADE)
@@ -281,7 +288,7 @@ impl Negotiation {
         match self.connection().next_frame().await? {
             Frame::Element(element) if element.is(name, ns::SASL2) => Ok(element),
             _ => Err(ConnectionError::policy_violation(
-                "the task of this login is not complete",
+                "the SASL2 task must be completed first",
             )),
         }
     }

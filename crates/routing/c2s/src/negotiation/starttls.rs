@@ -9,13 +9,13 @@ use super::{LoginStep, Negotiation, Step};
 use crate::Encryption;
 
 impl Negotiation {
-    /// Whether the client may send `<starttls/>`.
+    /// Returns whether the client may send `<starttls/>`.
     pub(super) fn can_start_tls(&self) -> bool {
         let connection = self.connection.as_deref();
         !self.peer.is_encrypted() && connection.is_some_and(Connection::can_start_tls)
     }
 
-    /// Handles `<starttls/>`. An encrypted stream follows.
+    /// Handles `<starttls/>` by upgrading the connection and restarting the stream.
     pub(super) async fn starttls(&mut self) -> Result<Step, ConnectionError> {
         starttls::proceed(self.connection()).await?;
         self.encrypt().await?;
@@ -37,7 +37,7 @@ impl Negotiation {
         Ok(())
     }
 
-    /// Answers `<auth/>` on a stream that must be encrypted first (RFC 6120 §6.5.4).
+    /// Rejects `<auth/>` on a stream that must be encrypted first (RFC 6120 §6.5.4).
     pub(super) fn refuse_unencrypted(&mut self) {
         let failure = Element::new("failure", ns::SASL).child(Element::new("encryption-required", ns::SASL));
         self.connection().write_element(&failure);

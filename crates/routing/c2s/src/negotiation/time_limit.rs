@@ -1,11 +1,11 @@
-//! Time limit of a negotiation.
+//! The negotiation deadline.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// A time limit that can be restarted while a task waits for its end. Clones share it.
+/// A deadline that can be postponed while a task is waiting on it. Clones refer to the same deadline.
 #[derive(Clone)]
 pub(super) struct TimeLimit(Arc<Mutex<Instant>>);
 
@@ -14,7 +14,7 @@ impl TimeLimit {
         Self(Arc::new(Mutex::new(Instant::now() + duration)))
     }
 
-    /// Restarts the limit. It never ends earlier than before.
+    /// Moves the deadline to `duration` from now, unless it is already later.
     pub(super) fn restart(&self, duration: Duration) {
         let mut end = self.0.lock();
         *end = (*end).max(Instant::now() + duration);
@@ -24,7 +24,7 @@ impl TimeLimit {
         *self.0.lock() += duration;
     }
 
-    /// Waits until the time is over.
+    /// Waits until the deadline has passed.
     pub(super) async fn over(&self) {
         loop {
             let end = *self.0.lock();
@@ -54,7 +54,7 @@ mod tests {
         limit.restart(300 * SECOND);
         limit.restart(SECOND);
         limit.extend(5 * SECOND);
-        waiting.await.expect("the wait does not panic");
+        waiting.await.expect("task should not panic");
         assert_eq!(start.elapsed().as_secs(), 325);
     }
 }

@@ -1,25 +1,25 @@
-//! Data that a client sends about itself when it logs in (XEP-0388 §2.4).
+//! Identification that a client provides at login (XEP-0388 §2.4).
 
 use protocol::{Element, ns};
 
-/// Maximum length of a name, in characters.
+/// Software and device names are truncated to this length.
 const NAME_MAX_CHARS: usize = 80;
-/// Maximum length of an id in bytes, as of a resource (RFC 7622 §3.4).
+/// Maximum length of a client ID, matching the limit for a resourcepart (RFC 7622 §3.4).
 const ID_MAX_BYTES: usize = 1023;
 
-/// `<user-agent/>`, and the resource that the client asks for.
+/// The contents of `<user-agent/>`, plus the resource that the client requested.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct UserAgent {
     id: Option<Box<str>>,
     resource: Option<Box<str>>,
-    /// Name of the software.
+    /// Application name, such as "Gajim".
     pub(super) software: Option<Box<str>>,
-    /// Name of the device.
+    /// Device name, such as "Laptop".
     pub(super) device: Option<Box<str>>,
 }
 
 impl UserAgent {
-    /// Reads the user agent of `<authenticate/>`, if there is one.
+    /// Parses the optional `<user-agent/>` child of `<authenticate/>`.
     pub(super) fn parse(authenticate: &Element) -> Self {
         let Some(agent) = authenticate.find("user-agent", ns::SASL2) else {
             return Self::default();
@@ -32,12 +32,12 @@ impl UserAgent {
         }
     }
 
-    /// Notes the resource that the client asks for.
+    /// Records the resource that the client requested.
     pub(super) fn set_resource(&mut self, resource: Option<&str>) {
         self.resource = resource.and_then(id);
     }
 
-    /// Id that the client keeps. Without a user agent, it is the resource that the client asks for.
+    /// Returns the client's stable ID, falling back to the requested resource.
     pub(super) fn id(&self) -> Option<&str> {
         self.id.as_deref().or(self.resource.as_deref())
     }

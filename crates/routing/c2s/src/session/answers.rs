@@ -1,22 +1,23 @@
-//! Answers that wait for their client. While there are too many, nothing more is done for it.
+//! Backpressure for clients that send requests faster than they read the responses.
 //!
-//! The limit is far below that of the inbox: a client that asks faster than it reads is only slowed down, and not
-//! closed. Stanzas from others do not count, so that a busy client can still send.
+//! The session stops processing a client's stanzas while too many responses are queued. The threshold is far below the
+//! inbox limit, so the client is throttled rather than disconnected. Stanzas from other senders are not counted, so a
+//! client with heavy inbound traffic can still send.
 
-/// Size of the answers that may wait, in bytes.
+/// Total size of queued responses at which processing pauses.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 
-/// Stanzas that the client's own stanzas have put into its inbox.
+/// Estimates how much of the inbox consists of responses to the client's own stanzas.
 #[derive(Debug, Default)]
 pub(super) struct WaitingAnswers {
-    /// Size of the answers, in bytes.
+    /// Total size of the queued responses.
     bytes: usize,
-    /// Size of the inbox up to the last answer, in bytes.
+    /// Byte offset from the front of the inbox to the end of the last response.
     up_to: usize,
 }
 
 impl WaitingAnswers {
-    /// Records the size of the inbox before and after a stanza of the client was handled.
+    /// Attributes any inbox growth to responses, given the inbox size before and after handling a client stanza.
     pub(super) fn record_handled(&mut self, before: usize, after: usize) {
         if after > before {
             self.bytes += after - before;
@@ -32,7 +33,7 @@ impl WaitingAnswers {
         }
     }
 
-    /// Whether the client must take some before its next stanza is handled.
+    /// Returns whether the client must read some responses before its next stanza is handled.
     pub(super) fn are_too_many(&self) -> bool {
         self.bytes >= ANSWER_BYTES_MAX
     }
@@ -45,17 +46,17 @@ mod tests {
     #[test]
     fn only_answers_that_still_wait_count() {
         let mut answers = WaitingAnswers::default();
-        // Others have sent a lot before.
+        // The inbox already holds a large backlog from other senders.
         answers.record_handled(ANSWER_BYTES_MAX * 3, ANSWER_BYTES_MAX * 3);
         assert!(!answers.are_too_many());
         answers.record_handled(ANSWER_BYTES_MAX * 3, ANSWER_BYTES_MAX * 4);
         assert!(answers.are_too_many());
-        // The answer is behind the other stanzas.
+        // The response is still queued behind that backlog.
         answers.record_taken([ANSWER_BYTES_MAX, ANSWER_BYTES_MAX].into_iter());
         assert!(answers.are_too_many());
         answers.record_taken([ANSWER_BYTES_MAX, 1].into_iter());
         assert!(!answers.are_too_many());
-        // Stanzas that others send afterwards do not count either.
+        // Later stanzas from other senders do not count either.
         answers.record_taken([usize::MAX].into_iter());
         answers.record_handled(ANSWER_BYTES_MAX * 9, ANSWER_BYTES_MAX * 9 + 1);
         assert!(!answers.are_too_many());

@@ -1,4 +1,4 @@
-//! Stanzas for the client.
+//! Writes stanzas to the client on a bound stream.
 
 use std::{collections::VecDeque, future::poll_fn, mem, task::Poll, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{ConnectedStream, Disconnect};
 use crate::{shutdown::shutting_down, stream_management::StreamManagement};
 
 impl ConnectedStream {
-    /// Writes as much as the socket accepts at once, so that it counts as delivered. Does not wait for the rest.
+    /// Attempts a single nonblocking flush, so that output the socket can accept counts as delivered.
     pub(super) async fn flush_once(&mut self) {
         if !self.server.router.is_active() {
             return;
@@ -22,7 +22,7 @@ impl ConnectedStream {
         }
     }
 
-    /// The socket has accepted the whole output.
+    /// Records a completed flush, confirming delivery of the stanzas that are not covered by acks.
     pub(super) fn on_flushed(&mut self) {
         self.timers.record_flushed();
         self.bound.record_written(self.connection.take_bytes_written());
@@ -40,7 +40,8 @@ impl ConnectedStream {
         }
     }
 
-    /// Writes the stanzas from the inbox. Without any, it was a notification: of a commit, a request to resume or the shutdown.
+    /// Writes the stanzas taken from the inbox. There may be none if the task was woken by a commit, a resume request
+    /// or shutdown.
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
         self.answers
             .record_taken(self.bound.due.iter().map(|delivery| delivery.stanza.size()));
@@ -49,15 +50,17 @@ impl ConnectedStream {
             self.bound.keep_due(self.settings.held_presences);
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
+
         let (server, session) = (&self.server, &self.bound.session);
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
-        // A device with push is woken unless it acknowledges soon. An earlier request does not cover these stanzas.
+        // A device that does not ack promptly is sent a push notification, and an earlier `<r/>` does not cover these
+        // stanzas.
         let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
         self.send_late_ack();
         let must_ask = |outbox: &Outbox<Delivery>| {
-            // A full outbox may have few stanzas, if they are large.
+            // A few large stanzas can fill the outbox before the count threshold is reached.
             outbox.should_request() || outbox.needs_request() && self.is_outbox_full()
         };
         if is_urgent || self.outbox().is_some_and(must_ask) {
@@ -66,8 +69,8 @@ impl ConnectedStream {
         self.check_shutdown()
     }
 
-    /// During a shutdown, resumable streams leave their connection silently, so that clients resume them on other
-    /// nodes.
+    /// Disconnects the stream if the node is draining. Resumable streams are dropped without a stream error, so that
+    /// clients resume them on another node.
     pub(super) fn check_shutdown(&self) -> Result<Option<Disconnect>, StreamError> {
         if !self.server.is_handing_over() {
             Ok(None)
@@ -83,7 +86,7 @@ impl ConnectedStream {
         self.write_due();
     }
 
-    /// Writes the due stanzas. Each stays in the bound stream, which gives it back if this task fails.
+    /// Writes the due stanzas. They remain owned by the `BoundStream` throughout, so none is lost if this task panics.
     fn write_due(&mut self) {
         let clock = self.server.router.storage().clock();
         let now = clock.now();
@@ -100,12 +103,13 @@ impl ConnectedStream {
             session.pending_acks.mark_written(delivery);
             self.bound.mark_sent();
         }
-        // An idle session needs no buffer.
+        // Free the buffer to keep idle sessions small.
         self.bound.due = VecDeque::new();
     }
 
-    /// Records the age of the first due message. One for each write costs little beside the write itself. Messages from
-    /// before this connection have waited for the client, not for the server.
+    /// Samples delivery latency from the first due message. One sample per write adds negligible overhead.
+    ///
+    /// Messages that predate this connection are skipped, because the client rather than the server delayed them.
     fn record_delivery_time(&self, now: Timestamp) {
         let messages = self
             .bound
@@ -114,13 +118,13 @@ impl ConnectedStream {
             .filter(|due| matches!(due.stanza.kind, Kind::Message(_)));
         let mut times = messages.map(|due| due.sent_at(self.server.router.storage().clock()));
         if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
-            // The clock of another node may be ahead.
+            // Clock skew between nodes can make the duration negative.
             let latency = Duration::try_from(now.duration_since(sent_at)).unwrap_or_default();
             base::metrics::DELIVERY_TIME.record(latency);
         }
     }
 
-    /// Completes the answer to an earlier `<r/>`, if a commit or a bounce was outstanding then.
+    /// Sends a follow-up ack if a commit or bounce was still outstanding at the last `<r/>`.
     fn send_late_ack(&mut self) {
         if let Some(management) = &mut self.bound.management {
             let acks = &self.bound.session.pending_acks;

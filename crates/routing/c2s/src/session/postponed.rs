@@ -1,15 +1,15 @@
-//! Stanzas that a client has sent while too many answers wait for it, or too many of its stanzas for the database.
+//! Buffers a client's stanzas while it has too many queued responses, or too many stanzas waiting for the database.
 //!
-//! The answers cannot be sent while too many acknowledgements of the client are missing (XEP-0198). The next
-//! acknowledgement may arrive after further stanzas. So the server continues to read the stream for a while, and
-//! handles these stanzas later.
+//! Simply pausing reads could deadlock: responses cannot be sent until the client acks earlier stanzas (XEP-0198), and
+//! that ack may follow further stanzas in the input. The session therefore reads ahead to find it, and postpones the
+//! stanzas in between.
 
 use std::collections::VecDeque;
 
 use protocol::{Element, StreamError, ns, stream::Frame};
 
-/// Maximum size of the postponed stanzas, in bytes. When it is reached, the stream is not read any more. There is room
-/// for a request about each contact of a large roster, which some clients send at once.
+/// Total size of postponed stanzas at which reading stops. This leaves room for one request per contact in a large
+/// roster, which some clients send in a single burst.
 pub(crate) const POSTPONED_BYTES_MAX: usize = 1024 * 1024;
 
 /// Postponed frames, oldest first.
@@ -17,7 +17,7 @@ pub(crate) const POSTPONED_BYTES_MAX: usize = 1024 * 1024;
 pub(super) struct PostponedFrames {
     frames: VecDeque<Result<Frame, StreamError>>,
     bytes: usize,
-    /// Nothing can follow the last of the frames, so there is no acknowledgement to wait for.
+    /// Whether a buffered frame ends the stream, in which case no ack can follow.
     has_end: bool,
 }
 
@@ -46,7 +46,8 @@ impl PostponedFrames {
     }
 }
 
-/// Whether an element can wait. Only `<r/>` does: it asks for the number of stanzas handled before it.
+/// Returns whether a non-stanza element can be postponed. Only `<r/>` can, since its reply counts the stanzas that
+/// precede it.
 pub(super) fn can_be_postponed(element: &Element) -> bool {
     element.is("r", ns::STREAM_MANAGEMENT) && element.attributes.is_empty() && element.nodes.is_empty()
 }
@@ -81,7 +82,7 @@ mod tests {
         }
         assert!(
             count * 100 < POSTPONED_BYTES_MAX,
-            "{count} stanzas need more memory than that"
+            "{count} stanzas would exceed the memory limit"
         );
         for number in 0..count {
             let frame = postponed.pop();

@@ -1,4 +1,4 @@
-//! Components on real connections, and clients as sessions that the test reads.
+//! Component stories. Components use real TCP connections, while clients are in-process sessions.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod privileges;
@@ -26,7 +26,7 @@ use transport::{ConnectionLimiter, ConnectionLimits, Io, Listener, ListenerSetti
 
 const GATEWAY: &str = "gateway.localhost";
 const SECRET: &str = "swordfish";
-/// Timeout for every step. Generous, because the machine may be busy.
+/// Per-step timeout, generous enough for a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 struct TestServer {
@@ -36,7 +36,7 @@ struct TestServer {
     address: SocketAddr,
 }
 
-/// A component, played by the test.
+/// A component driven by the test.
 struct Gateway(Box<dyn Connection>);
 
 impl TestServer {
@@ -48,7 +48,7 @@ impl TestServer {
         Self::sharing(harness, LiveSettings::default())
     }
 
-    /// Starts it with settings that a feature has, too.
+    /// Starts the server with a settings handle that the caller can share with a feature.
     fn sharing(harness: Harness, live: LiveSettings) -> Self {
         let settings = Settings {
             components: vec![format!("{GATEWAY}={SECRET}").parse().unwrap()],
@@ -77,7 +77,7 @@ impl TestServer {
         }
     }
 
-    /// Connects as the component of this domain. Returns the error if it is refused.
+    /// Connects as the component for `domain`. Returns the stream error condition if the handshake is rejected.
     async fn connect(&self, domain: &str, secret: &str) -> Result<Gateway, StreamCondition> {
         let socket = TcpStream::connect(self.address).await.unwrap();
         let connection = SocketConnection::new(Io::from(socket), ns::COMPONENT, Limits::server());
@@ -89,14 +89,14 @@ impl TestServer {
             ))
             .await;
         let Frame::Open(header) = gateway.next().await else {
-            panic!("no header");
+            panic!("expected a stream header");
         };
         let handshake = handshake(&header.id.unwrap_or_default(), secret);
         gateway.send(&format!("<handshake>{handshake}</handshake>")).await;
         match gateway.next().await {
             Frame::Element(element) if element.name == "handshake" => Ok(gateway),
             Frame::Element(element) if element.is("error", ns::STREAM) => Err(StreamError::parse(&element).condition),
-            other => panic!("unexpected answer: {other:?}"),
+            other => panic!("unexpected response: {other:?}"),
         }
     }
 
@@ -109,19 +109,19 @@ impl TestServer {
 impl Gateway {
     async fn send(&mut self, xml: &str) {
         self.0.write_xml(xml.as_bytes());
-        // The server may have closed the connection. What it has sent before can still be read.
+        // The server may already have closed the connection, but its earlier output is still readable.
         let _ = self.0.flush().await;
     }
 
     async fn next(&mut self) -> Frame {
         let frame = timeout(DEADLINE, self.0.next_frame()).await;
-        frame.expect("something comes in time").unwrap()
+        frame.expect("timed out waiting for a frame").unwrap()
     }
 
     async fn stanza(&mut self) -> Stanza {
         match self.next().await {
             Frame::Stanza(stanza) => stanza,
-            other => panic!("expected a stanza and received {other:?}"),
+            other => panic!("expected a stanza, got {other:?}"),
         }
     }
 
@@ -151,7 +151,7 @@ async fn a_component_and_a_user_send_each_other_stanzas() {
         message.to_xml()
     );
 
-    // The second one leaves out its address.
+    // The second message omits `from`.
     for from in [" from='romeo@gateway.localhost'", ""] {
         gateway
             .send(&format!(
@@ -210,7 +210,7 @@ async fn a_component_cannot_send_from_another_domain() {
 async fn messages_return_while_the_component_is_not_connected() {
     let server = TestServer::start().await;
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
-    // Nobody waits for an answer to these.
+    // These stanzas expect no response, so they are dropped without a bounce.
     for stanza in [
         "presence",
         "presence type='unavailable'",
@@ -244,7 +244,7 @@ async fn a_second_connection_is_refused_while_the_first_one_answers() {
     let (second, ()) = tokio::join!(server.connect(GATEWAY, SECRET), answering);
     assert_eq!(second.err(), Some(StreamCondition::Conflict));
 
-    // Now it is silent.
+    // This time, the first connection ignores the ping.
     let _second = server.connect(GATEWAY, SECRET).await.unwrap();
     assert_eq!(first.stream_error().await, StreamCondition::Conflict);
 }

@@ -27,7 +27,7 @@ impl Gateway {
         let stanza = self.stanza().await.to_xml();
         assert!(
             parts.iter().all(|part| stanza.contains(part)),
-            "{parts:?} are not in {stanza}"
+            "expected {parts:?} in {stanza}"
         );
     }
 }

@@ -1,66 +1,70 @@
-//! Rules of one session, which its first response tells the client (XEP-0124 §7.2).
+//! Session parameters, negotiated when a BOSH session is created (XEP-0124 §7.2).
 
 use std::time::Duration;
 
 use base::settings::Properties;
 use protocol::xep::bosh::{Request, VERSION};
 
-/// Settings of BOSH sessions.
+/// Properties for BOSH sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct BoshSettings {
-    /// How long a request may wait for its response. Proxy timeouts must be longer than this. Clients may ask for a
-    /// shorter time.
+    /// How long the server may hold a long-polling request open. Proxy timeouts must be longer than this. Clients may
+    /// request a shorter time.
     #[property("bosh.max_wait_secs", "Maximum wait for a BOSH request", range = 1..=600)]
     #[default(60)]
     pub max_wait_secs: u64,
     /// A session ends if its client sends no request for this long. Always shorter than c2s.write_timeout_secs.
-    #[property("bosh.inactivity_secs", "Inactive BOSH sessions end after", range = 5..=600)]
+    #[property("bosh.inactivity_secs", "BOSH inactivity timeout", range = 5..=600)]
     #[default(30)]
     pub inactivity_secs: u64,
-    /// Maximum pause without requests that a BOSH client may ask for, for example while a page loads. Always shorter
-    /// than c2s.write_timeout_secs.
-    #[property("bosh.max_pause_secs", "Longest pause of a BOSH session", range = 5..=600)]
+    /// How long a BOSH client may pause its session, for example during a page load. Always shorter than
+    /// c2s.write_timeout_secs.
+    #[property("bosh.max_pause_secs", "Maximum BOSH session pause", range = 5..=600)]
     #[default(120)]
     pub max_pause_secs: u64,
 }
 
-/// Most requests of a session that may wait for their response at the same time. COMPAT(stanza, 12.22): it asks for
-/// two, but has only two connections. It could send nothing while both wait.
+/// Maximum number of requests held open per session.
+///
+/// COMPAT(stanza, 12.22): the client requests two but has only two connections, so it could not send anything while
+/// both were held.
 const HOLD_MAX: u64 = 1;
-/// Shortest interval between requests that only ask whether there is anything new.
+/// Minimum interval between empty requests.
 const POLLING_INTERVAL: Duration = Duration::from_secs(5);
-/// A client that polls may be silent for so many times as long as others.
+/// Multiplier applied to the inactivity timeout of polling clients.
 const POLLING_INACTIVITY_FACTOR: u32 = 2;
 
-/// Rules of one session.
+/// The negotiated parameters of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Agreement {
-    /// Longest time before a response; zero if the client polls.
+    /// Maximum time a request is held open. Zero for polling sessions.
     pub(super) wait: Duration,
-    /// Most requests that wait for their response; 0 if the client polls.
+    /// Maximum number of requests held open. Zero for polling sessions.
     pub(super) hold: usize,
-    /// Most requests without a response.
+    /// Maximum number of outstanding requests.
     pub(super) requests: usize,
-    /// Longest silence of the client.
+    /// Maximum time the client may go without a request.
     pub(super) inactivity: Duration,
-    /// Longest silence that the client may announce.
+    /// Maximum pause that the client may request.
     pub(super) max_pause: Duration,
-    /// Shortest interval between requests that only ask for payloads.
+    /// Minimum interval between empty requests.
     pub(super) polling: Duration,
-    /// Whether both sides send acknowledgements (§9).
+    /// Whether acknowledgments are enabled (§9).
     pub(super) has_acks: bool,
-    /// Version of BOSH that both sides support.
+    /// Highest BOSH version that both sides support.
     pub(super) version: (u32, u32),
-    /// Whether the client knows conditions. Older ones get HTTP errors (§17).
+    /// Whether the client understands terminal conditions. Legacy clients receive HTTP errors instead (§17).
     pub(super) knows_conditions: bool,
     /// Media type of the responses.
     pub(super) content_type: &'static str,
 }
 
 impl Agreement {
-    /// Grants what a first request asks for, within the settings. `write_timeout` is the time after which a client that
-    /// does not read is disconnected; silence must be shorter.
+    /// Grants the parameters in a session creation request, clamped to `settings`.
+    ///
+    /// Inactivity and pauses are also capped at `write_timeout`, after which the stream disconnects a client that is
+    /// not reading.
     pub(super) fn new(request: &Request, settings: &BoshSettings, write_timeout: Duration) -> Self {
         let requested = &request.session;
         let hold = requested.hold.unwrap_or(1).min(HOLD_MAX);
@@ -90,14 +94,15 @@ impl Agreement {
         }
     }
 
-    /// Whether the client gets every response at once, and asks again later.
+    /// Returns whether this is a polling session, in which requests are never held open.
     pub(super) fn is_polling(&self) -> bool {
         self.hold == 0
     }
 }
 
-/// Media type for a client that wants `content`. Only XML and plain text are sent. Browsers run scripts in XML,
-/// too: `crate::sandbox` prevents that.
+/// Selects the response media type from the client's `content` attribute.
+///
+/// Only XML and plain text are allowed. Browsers also run scripts in XML documents, which `crate::sandbox` prevents.
 fn content_type(content: Option<&str>) -> &'static str {
     const TYPES: [(&str, &str); 3] = [
         ("text/plain", "text/plain; charset=utf-8"),
@@ -109,7 +114,7 @@ fn content_type(content: Option<&str>) -> &'static str {
     known.map_or(DEFAULT_CONTENT_TYPE, |(_, content_type)| content_type)
 }
 
-/// Media type of responses to clients that want no other (§7.1).
+/// Response media type used unless the client requests another (§7.1).
 pub(super) const DEFAULT_CONTENT_TYPE: &str = "text/xml; charset=utf-8";
 
 #[cfg(test)]
@@ -148,7 +153,7 @@ mod tests {
         assert_eq!(
             agree("hold='0'").inactivity,
             WRITE_TIMEOUT,
-            "twice as long would be 60 s"
+            "doubled inactivity (60 s) should be capped"
         );
         assert_eq!(agree("").max_pause, WRITE_TIMEOUT);
     }

@@ -1,9 +1,11 @@
-//! Key sequences (XEP-0124 §15). Each key is the SHA-1 hash of the next one, so that a spy cannot know the next one.
+//! Key sequences (XEP-0124 §15).
+//!
+//! Each key is the SHA-1 hash of its successor, so an eavesdropper cannot predict the next key.
 
 use protocol::xep::bosh::Request;
 use sha1::{Digest, Sha1};
 
-/// Keys of one session; empty until the client begins a sequence.
+/// Key verification state for one session. All requests are accepted until the client starts a sequence.
 #[derive(Debug, Default)]
 pub(super) struct KeySequence {
     /// Hash of the next key.
@@ -11,7 +13,7 @@ pub(super) struct KeySequence {
 }
 
 impl KeySequence {
-    /// Checks the key of a request, and moves on to the next one. Requests must come in order.
+    /// Verifies a request's key and advances the sequence if it is valid. Must be called in request order.
     pub(super) fn accept(&mut self, request: &Request) -> bool {
         let is_valid = match (&self.expected, &request.key) {
             (None, _) => true,
@@ -54,15 +56,15 @@ mod tests {
         let (second, third) = (hash(&first), hash(&hash(&first)));
         let other = hash("other seed");
         let mut keys = KeySequence::default();
-        assert!(keys.accept(&request(None, None)), "no sequence has begun");
+        assert!(keys.accept(&request(None, None)), "sequence not started");
         assert!(keys.accept(&request(None, Some(&third))));
-        assert!(!keys.accept(&request(None, None)), "a key is due");
-        assert!(!keys.accept(&request(Some(&first), None)), "one is left out");
-        assert!(!keys.accept(&request(Some(&third), None)), "it was used");
+        assert!(!keys.accept(&request(None, None)), "missing key");
+        assert!(!keys.accept(&request(Some(&first), None)), "skipped key");
+        assert!(!keys.accept(&request(Some(&third), None)), "reused key");
         assert!(keys.accept(&request(Some(&second), None)));
-        // The last key of a sequence brings the first one of the next.
+        // The request that carries a sequence's last key also starts the next sequence.
         assert!(keys.accept(&request(Some(&first), Some(&hash(&other).to_uppercase()))));
-        assert!(!keys.accept(&request(Some("seed"), None)), "the old sequence is over");
+        assert!(!keys.accept(&request(Some("seed"), None)), "key from previous sequence");
         assert!(keys.accept(&request(Some(&other), None)));
     }
 }

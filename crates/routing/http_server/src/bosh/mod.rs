@@ -1,14 +1,13 @@
-//! XEP-0124 and XEP-0206: XMPP streams over HTTP requests that wait for their response (BOSH). A session belongs to the
-//! node on which it was opened. Other nodes forward requests to it.
+//! BOSH: XMPP over HTTP long polling (XEP-0124 and XEP-0206).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | sessions by id, and the way to those of other nodes | this file |
-//! | the task of a session | `session` |
-//! | order and repetition of requests, polling, inactivity | `window` |
-//! | what client and server agree on | `agreement` |
-//! | key sequences | `key_sequence` |
-//! | responses and their conditions | `response` |
+//! A session stays on the node that created it. The session ID starts with that node's ID, so any other node can
+//! forward requests to the owner. This file contains the session registry and the forwarding logic.
+//!
+//! - `session`: the per-session task
+//! - `window`: request ordering, retransmission, polling and inactivity
+//! - `agreement`: negotiated session parameters
+//! - `key_sequence`: protection against session hijacking
+//! - `response`: responses and terminal conditions
 
 mod agreement;
 mod key_sequence;
@@ -41,22 +40,22 @@ use window::Window;
 pub use agreement::BoshSettings;
 pub use response::{BoshCondition, BoshResponse};
 
-/// Largest body of a request in bytes. It fits into one message between two nodes.
+/// Maximum request body size, chosen to fit in a single message between nodes.
 pub const BOSH_REQUEST_BYTES: usize = 768 * 1024;
-/// Largest size of a request in memory, in bytes. Usual payloads grow only a little when they are parsed.
+/// Maximum size of a parsed request. Typical payloads grow only slightly when parsed.
 const PARSED_BYTES_MAX: usize = 1024 * 1024;
-/// Largest request before a resource is bound, in bytes. Anybody can send these, and they can wait for earlier ones.
+/// Maximum request size before resource binding. Anyone can send such requests, and out-of-order ones stay in memory.
 const BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes;
-/// Bytes at the beginning of an invalid body in which its session id is looked for.
+/// Number of leading bytes searched for a session ID when a body fails to parse.
 const HEAD_BYTES: usize = 2048;
-/// Most requests on their way to the task of a session. Clients may have fewer.
+/// Capacity of a session's request channel, which exceeds the number of requests that a client may have in flight.
 const REQUESTS_QUEUED: usize = 8;
-/// Bytes on their way between a session and its stream, in each direction. More wait in the stream.
+/// Buffer size between a session and its stream, per direction. Further data stays queued in the stream.
 const STREAM_BYTES: usize = 64 * 1024;
-/// Time by which the longest silence of a client is shorter than the time after which its stream gives it up.
+/// Margin that keeps the inactivity timeout below the stream's write timeout.
 const SILENCE_MARGIN: Duration = Duration::from_secs(5);
 
-/// Limits for the whole body. Those of the stream apply to each element in it.
+/// Parser limits for the whole `<body/>`. The stream's own limits then apply to each payload.
 const BODY_LIMITS: Limits = Limits {
     stanza_bytes: BOSH_REQUEST_BYTES,
     depth: Limits::client().depth + 1,
@@ -64,20 +63,22 @@ const BODY_LIMITS: Limits = Limits {
     ..Limits::client()
 };
 
-/// A future on the heap.
+/// A boxed `Send` future, for use in trait objects.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Way to the BOSH sessions of the other nodes of a cluster.
+/// Forwards BOSH requests to other cluster nodes.
 pub trait BoshNodes: Send + Sync {
-    /// Number of this node.
+    /// Returns this node's ID.
     fn me(&self) -> u64;
 
-    /// Sends the body of a request to a node, which passes it to [`Bosh::answer_here`]. `None`: the node is known to be gone,
-    /// and its sessions with it. In doubt, the response is [`BoshResponse::try_again`].
+    /// Sends a request body to `node`, which passes it to [`Bosh::answer_here`].
+    ///
+    /// Returns `None` if the node, and therefore its sessions, are known to be gone. If its state is uncertain, returns
+    /// [`BoshResponse::try_again`].
     fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>>;
 }
 
-/// All BOSH sessions of this node.
+/// Registry of this node's BOSH sessions.
 pub struct Bosh {
     clients: Arc<c2s::Server>,
     limiter: Arc<ConnectionLimiter>,
@@ -85,21 +86,21 @@ pub struct Bosh {
     sessions: Mutex<HashMap<String, OpenSession>>,
 }
 
-/// Way to the task of a session.
+/// Handle to a session's task.
 struct OpenSession {
     requests: mpsc::Sender<QueuedRequest>,
-    /// Ends the session because of a request that it does not get.
+    /// Terminates the session when a request is rejected before reaching its task.
     refusal: oneshot::Sender<BoshCondition>,
     login: PendingLogin,
 }
 
-/// Removes a session from the list when its task ends, also after a panic.
+/// Unregisters a session when its task ends, even by panicking.
 struct Listed {
     bosh: Arc<Bosh>,
     sid: String,
 }
 
-/// Client that requests a session.
+/// The client that sent a BOSH request.
 pub(crate) struct BoshClient {
     pub(crate) address: SocketAddr,
     pub(crate) is_encrypted: bool,
@@ -110,7 +111,7 @@ impl BoshClient {
     fn peer(&self) -> Peer {
         Peer {
             address: self.address,
-            // Its requests come on several connections, so channel binding is not possible.
+            // Requests arrive on multiple connections, which rules out channel binding.
             encryption: if self.is_encrypted {
                 Encryption::Proxy
             } else {
@@ -122,7 +123,7 @@ impl BoshClient {
 }
 
 impl Bosh {
-    /// Creates the list of sessions. Each counts as a connection for `limiter`.
+    /// Creates an empty registry. Each session counts as one connection in `limiter`.
     #[must_use]
     pub fn new(clients: Arc<c2s::Server>, limiter: Arc<ConnectionLimiter>) -> Arc<Self> {
         Arc::new(Self {
@@ -133,14 +134,13 @@ impl Bosh {
         })
     }
 
-    /// Sets the way to other nodes. Call it once, before the first request.
+    /// Enables forwarding to other nodes. Call this once, before the first request.
     pub fn set_nodes(&self, nodes: Arc<dyn BoshNodes>) {
-        // Only the first call counts.
+        // Later calls are ignored.
         let _ = self.nodes.set(nodes);
     }
 
-    /// Answers the body of a client's request, when its session has something to say or the client has waited long
-    /// enough.
+    /// Handles a client's request. Completes when the session has data to send or the long poll times out.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         body: Bytes,
@@ -154,11 +154,12 @@ impl Bosh {
             let forwarded = nodes.forward(node, body).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
         }
+
         let (request, bytes) = match parsed {
             Ok(parsed) => parsed,
             Err(condition) => return self.terminate(find_sid(&body), condition),
         };
-        // The response may take a minute.
+        // Free the body now, since the long poll may last a minute.
         drop(body);
         let sid = match request.sid.clone() {
             Some(sid) => Ok(sid),
@@ -171,7 +172,7 @@ impl Bosh {
         }
     }
 
-    /// Answers the body of a request that another node has forwarded.
+    /// Handles a request forwarded by another node.
     pub async fn answer_here(&self, body: Bytes) -> BoshResponse {
         match parse(&body) {
             Ok((request, bytes)) => {
@@ -183,7 +184,7 @@ impl Bosh {
         }
     }
 
-    /// Passes a request to the task of its session, and waits for the response. `bytes` is its size.
+    /// Sends a request of size `bytes` to its session's task and waits for the response.
     async fn ask_session(&self, sid: &str, request: Request, bytes: usize) -> BoshResponse {
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         let session = (self.lock().get(sid)).map(|session| (session.requests.clone(), session.login.is_bound()));
@@ -203,17 +204,17 @@ impl Bosh {
         }
     }
 
-    /// Refuses a request. The response says that its session has ended, so that ends, too (§17.2).
+    /// Rejects a request with a terminal condition, which also ends its session (§17.2).
     fn terminate(&self, sid: Option<&str>, condition: BoshCondition) -> BoshResponse {
         if let Some(session) = sid.and_then(|sid| self.lock().remove(sid)) {
-            // An error means that it has ended already.
+            // Sending fails only if the session has already ended.
             let _ = session.refusal.send(condition);
         }
         BoshResponse::terminated(condition)
     }
 
-    /// The other node that has a session, if this node does not have it. Its number is the first part of the session's
-    /// id.
+    /// Returns the peer that owns a session according to its ID prefix, or `None` if the request should be handled
+    /// locally.
     fn other_node(&self, sid: &str) -> Option<(&Arc<dyn BoshNodes>, u64)> {
         if self.lock().contains_key(sid) {
             return None;
@@ -223,7 +224,7 @@ impl Bosh {
         (node != nodes.me()).then_some((nodes, node))
     }
 
-    /// Opens a session with its stream, and returns its id.
+    /// Creates a session and its XMPP stream, and returns the session ID.
     fn open(
         self: &Arc<Self>,
         first: &Request,
@@ -249,6 +250,7 @@ impl Bosh {
         if !login.is_pending() {
             return Err(BoshCondition::PolicyViolation);
         }
+
         let (requests, received) = mpsc::channel(REQUESTS_QUEUED);
         let node = self.nodes.get().map_or(0, |nodes| nodes.me());
         let sid = format!("{node}-{}", random_id());
@@ -284,7 +286,7 @@ impl Drop for Listed {
     }
 }
 
-/// The session id in a body that is not valid, if its beginning has one.
+/// Makes a best-effort attempt to extract the session ID from a body that failed to parse.
 fn find_sid(body: &[u8]) -> Option<&str> {
     let head = body[..body.len().min(HEAD_BYTES)].utf8_chunks().next()?.valid();
     let mut parts = head.split(['\'', '"']);
@@ -292,7 +294,7 @@ fn find_sid(body: &[u8]) -> Option<&str> {
     parts.next()
 }
 
-/// Parses a body. Also returns its size in bytes: that of the body or of its payloads, whichever is greater.
+/// Parses a request and returns it with its size in bytes, taken as the larger of the raw body and the parsed payloads.
 fn parse(body: &[u8]) -> Result<(Request, usize), BoshCondition> {
     if body.len() > BOSH_REQUEST_BYTES {
         return Err(BoshCondition::PolicyViolation);

@@ -1,4 +1,4 @@
-//! Responses to BOSH requests, and the conditions that end a session (XEP-0124 §17).
+//! BOSH responses and terminal conditions (XEP-0124 §17).
 
 use bytes::Bytes;
 use protocol::xep::bosh::write_response;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agreement::{Agreement, DEFAULT_CONTENT_TYPE};
 
-/// Response to a BOSH request. It may come from another node.
+/// A response to a BOSH request, serializable so that it can be relayed between nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoshResponse {
     /// HTTP status.
@@ -17,30 +17,30 @@ pub struct BoshResponse {
     pub body: Bytes,
 }
 
-/// Condition that ends a session (§17.2).
+/// A terminal binding condition, which ends the session (§17.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BoshCondition {
-    /// The request is no valid `<body/>`.
+    /// The request is not a valid `<body/>`.
     BadRequest,
-    /// No such domain.
+    /// The requested domain is not hosted here.
     HostUnknown,
-    /// The first request names no domain.
+    /// The session creation request has no `to` attribute.
     ImproperAddressing,
-    /// There is no such session, or its client has lost count of its requests. The client learns no more, and an
-    /// attacker neither.
+    /// The session does not exist or the request ID is out of range. The two cases are deliberately indistinguishable,
+    /// so that an attacker learns nothing.
     ItemNotFound,
-    /// The client sends too much or too often.
+    /// The client's requests are too large or too frequent.
     PolicyViolation,
-    /// The stream has ended without a reason.
+    /// The stream ended unexpectedly, without a stream error.
     RemoteConnectionFailed,
-    /// The stream has ended with an error, which is in the response.
+    /// The stream ended with an error, which is included in the response.
     RemoteStreamError,
-    /// The response is too large for the way between two nodes.
+    /// The response is too large to relay between nodes.
     UndefinedCondition,
 }
 
 impl BoshCondition {
-    /// Value of the attribute `condition`.
+    /// Returns the value for the `condition` attribute.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl BoshCondition {
         }
     }
 
-    /// HTTP status for clients that do not know conditions.
+    /// Returns the equivalent HTTP status for legacy clients that do not understand conditions.
     fn old_status(self) -> u16 {
         match self {
             Self::BadRequest => 400,
@@ -70,7 +70,7 @@ const OK: u16 = 200;
 const UNAVAILABLE: u16 = 503;
 
 impl BoshResponse {
-    /// Response that ends a session, or says that there is none.
+    /// Builds a terminal response without session parameters, for example when the session is unknown.
     #[must_use]
     pub fn terminated(condition: BoshCondition) -> Self {
         let attributes = [("type", "terminate"), ("condition", condition.as_str())];
@@ -81,8 +81,10 @@ impl BoshResponse {
         }
     }
 
-    /// Tells the client to repeat its request (§17.3): the node of the session does not answer now. With an HTTP error,
-    /// because not all clients know this condition.
+    /// Builds a recoverable error (§17.3) that asks the client to retry, for example because the session's node is
+    /// unreachable.
+    ///
+    /// It also carries an HTTP error status, since not all clients understand recoverable errors.
     #[must_use]
     pub fn try_again() -> Self {
         Self {
@@ -92,7 +94,7 @@ impl BoshResponse {
         }
     }
 
-    /// Response within a session.
+    /// Builds a response using the session's negotiated parameters.
     pub(super) fn new(agreement: &Agreement, attributes: &[(&str, &str)], payloads: &[Bytes]) -> Self {
         Self {
             status: OK,
@@ -101,7 +103,7 @@ impl BoshResponse {
         }
     }
 
-    /// The last response of a session.
+    /// Builds the response that terminates a session.
     pub(super) fn last(agreement: &Agreement, condition: Option<BoshCondition>, payloads: &[Bytes]) -> Self {
         let mut attributes = vec![("type", "terminate")];
         attributes.extend(condition.map(|condition| ("condition", condition.as_str())));
@@ -113,7 +115,7 @@ impl BoshResponse {
         }
     }
 
-    /// Recoverable error (§17.3): another request has taken the place of this one.
+    /// Builds the recoverable error (§17.3) for a request that was superseded by a retransmission.
     pub(super) fn replaced(agreement: &Agreement) -> Self {
         Self::new(agreement, &[("type", "error")], &[])
     }

@@ -1,5 +1,7 @@
-//! The task of a BOSH session. It connects the requests of the client with its stream, which is a stream like any
-//! other.
+//! The per-session BOSH task, which bridges HTTP requests to an ordinary c2s stream.
+//!
+//! Payloads keep their order in both directions. Output stays in the stream until a request is available to carry it,
+//! so the stream knows that it has not been delivered.
 
 use std::{
     future::poll_fn,
@@ -29,42 +31,41 @@ use super::{
     window::Window,
 };
 
-/// Way to the client that waits for a response.
+/// Channel to the HTTP handler that is waiting for a response.
 pub(super) type Reply = oneshot::Sender<(BoshResponse, Taken)>;
-/// Request on its way to the session. On the heap: a channel reserves memory for 32 of them.
+/// A request queued for the session. Boxed because the channel preallocates space for 32 entries.
 pub(super) type QueuedRequest = Box<(Request, Reply)>;
-/// Comes with a response. The task of its connection drops it when it takes the response.
+/// Accompanies a response. The HTTP handler drops it to signal that it has picked up the response.
 pub(super) type Taken = oneshot::Sender<()>;
 
-/// Size of a response in bytes, from which on nothing is added to it.
+/// Size at which no more payloads are added to a response.
 const RESPONSE_BYTES: usize = 64 * 1024;
 
-/// Starts of the messages with which the stream opens, closes and reports an error. It writes canonical XML.
+/// Prefixes of the stream's open, close and error messages. Matching on bytes is safe because the stream writes
+/// canonical XML.
 const OPEN: &[u8] = b"<open xmlns='urn:ietf:params:xml:ns:xmpp-framing'";
 const CLOSE: &[u8] = b"<close xmlns='urn:ietf:params:xml:ns:xmpp-framing'";
 const ERROR: &[u8] = b"<stream:error ";
 
-/// A BOSH session.
 pub(super) struct Session {
     sid: String,
     window: Window<Reply>,
     requests: mpsc::Receiver<QueuedRequest>,
     /// The client's end of the stream.
     stream: MemoryTransport,
-    /// Whether the stream has not received all of the last request yet.
+    /// Whether part of the last request has yet to be flushed to the stream.
     has_input: bool,
-    /// Stream header of the client. Later requests may leave out parts of it.
+    /// The client's initial stream header, retained because restart requests may omit parts of it.
     header: StreamHeader,
-    /// Stream header of the server.
     server_header: StreamHeader,
-    /// Responses that their connections have not taken yet.
+    /// Receipts for responses that their HTTP handlers have not yet picked up.
     on_way: Vec<oneshot::Receiver<()>>,
-    /// Whether the client was told that the session has ended.
+    /// Whether the terminal response has been issued.
     is_ended: bool,
     timer: Pin<Box<Sleep>>,
 }
 
-/// Messages from the stream for one response.
+/// Stream output collected for one response.
 #[derive(Default)]
 struct Output {
     payloads: Vec<Bytes>,
@@ -72,11 +73,11 @@ struct Output {
     end: Option<StreamEnd>,
 }
 
-/// End of the stream, with the condition for the client if it was not orderly.
+/// Marks the end of the stream, with a terminal condition unless it closed cleanly.
 struct StreamEnd(Option<BoshCondition>);
 
 impl Session {
-    /// Creates the session of a first request. That must be sent to `requests`, too.
+    /// Creates a session from its creation request. The caller must also send that request through `requests`.
     pub(super) fn new(
         sid: String,
         first: &Request,
@@ -85,7 +86,7 @@ impl Session {
         stream: MemoryTransport,
     ) -> Self {
         let mut header = first.header.clone();
-        // COMPAT(old clients): without a version, they still expect the features of XMPP 1.0.
+        // COMPAT(old clients): they omit the version but still expect XMPP 1.0 stream features.
         header.version.get_or_insert_with(|| "1.0".to_owned());
         Self {
             sid,
@@ -101,8 +102,9 @@ impl Session {
         }
     }
 
-    /// Serves the client until the session ends. Its stream then loses its connection, and can be resumed (XEP-0198). If
-    /// the session is evicted before the login, or a request is `refused`, it ends at once.
+    /// Serves the client until the session ends. The stream then sees a lost connection and can be resumed (XEP-0198).
+    ///
+    /// The session ends immediately if it is aborted because of a rejected request, or evicted before authentication.
     pub(super) async fn run(mut self, login: PendingLogin, refused: oneshot::Receiver<BoshCondition>) {
         let ended = async {
             tokio::select! {
@@ -119,36 +121,36 @@ impl Session {
             }
         };
         let Some(response) = last_response else { return };
-        // The limits of an account do not include a stream that has ended. So its session keeps only this response.
+        // An ended stream no longer counts toward account limits, so free everything except the final response.
         let (deadline, mut requests) = (self.window.inactive_at(), self.into_requests());
         tokio::select! {
             queued = timeout_at(deadline, requests.recv()) => {
                 let Ok(Some(queued)) = queued else { return };
                 let (_, reply) = *queued;
-                // If the client has closed the connection, its next request finds no session.
+                // If the client has disconnected, its next request simply finds no session.
                 let _ = reply.send((response, oneshot::channel().0));
             }
             () = login.evicted() => {}
         }
     }
 
-    /// Drops everything else.
+    /// Drops all session state except the request channel.
     fn into_requests(self) -> mpsc::Receiver<QueuedRequest> {
         self.requests
     }
 
-    /// Ready when the session ends. Returns the last response, if no client waits for it.
+    /// Drives the session until it ends. Returns the terminal response if no request was available to carry it.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<BoshResponse>> {
         loop {
             let now = Instant::now();
             self.receive(cx, now);
             self.handle_requests(cx, now);
-            // After new requests were added, so that all are watched.
+            // Do this after adding new requests, so that a waker is registered for each of them.
             self.window.forget_closed(now, |reply| reply.poll_closed(cx).is_ready());
             self.deliver(cx, now);
             while self.window.is_answer_due(now) {
                 self.answer(&[], now);
-                // The next request may have a connection when this one had none.
+                // The next request may still be connected even if this one was not.
                 self.deliver(cx, now);
             }
             let has_sent = self.send_due();
@@ -159,7 +161,7 @@ impl Session {
                 return Poll::Ready(self.end_without_stream(cx));
             }
             if has_sent {
-                // More payloads may wait for these responses.
+                // More payloads may be blocked behind these responses.
                 continue;
             }
             self.timer.as_mut().reset(self.window.deadline());
@@ -169,7 +171,7 @@ impl Session {
         }
     }
 
-    /// Takes the requests that have come.
+    /// Moves newly arrived requests into the window.
     fn receive(&mut self, cx: &mut Context<'_>, now: Instant) {
         while let Poll::Ready(Some(queued)) = self.requests.poll_recv(cx) {
             let (request, reply) = *queued;
@@ -179,8 +181,7 @@ impl Session {
         }
     }
 
-    /// Passes the requests on to the stream, one after another. A stream that is slowed down by its limits slows down
-    /// the client, too.
+    /// Feeds requests to the stream one at a time, so that the stream's rate limits apply backpressure to the client.
     fn handle_requests(&mut self, cx: &mut Context<'_>, now: Instant) {
         while !self.is_ended {
             if !self.flush_input(cx) {
@@ -195,10 +196,10 @@ impl Session {
         self.flush_input(cx);
     }
 
-    /// Passes the input on. Returns whether the stream has received everything so far.
+    /// Flushes pending input to the stream and returns whether all of it was accepted.
     fn flush_input(&mut self, cx: &mut Context<'_>) -> bool {
         if self.has_input {
-            // After an error, the output of the stream tells why it has ended.
+            // Errors can be ignored here, since the stream's output reports why it ended.
             self.has_input = self.stream.poll_flush(cx).is_pending();
         }
         !self.has_input
@@ -214,7 +215,7 @@ impl Session {
             };
             self.stream.queue(header.to_open().to_xml().into_bytes());
         }
-        // XEP-0206: what comes with a restart is ignored.
+        // XEP-0206: payloads in a restart request are ignored.
         if request.action != Action::Restart {
             request
                 .payloads
@@ -232,27 +233,29 @@ impl Session {
     fn send_due(&mut self) -> bool {
         let due = self.window.take_due();
         let has_sent = !due.is_empty();
-        // A client can repeat a request any number of times.
+        // Prune old receipts, since a client can retransmit a request indefinitely.
         self.on_way
             .retain_mut(|taken| taken.try_recv() == Err(TryRecvError::Empty));
         for (reply, response) in due {
             let (taken, is_taken) = oneshot::channel();
-            // If the client has closed the connection, it asks again.
+            // A client that has disconnected will retransmit the request.
             let _ = reply.send((response, taken));
             self.on_way.push(is_taken);
         }
         has_sent
     }
 
-    /// Whether all responses so far are on their connections. Each has its own, and clients such as Strophe.js and
-    /// stanza.js handle what arrives first. So payloads must not overtake those before.
+    /// Returns whether all earlier responses have been picked up by their connections.
+    ///
+    /// Each response travels on its own connection, and clients such as Strophe.js and stanza.js process them in
+    /// arrival order. Waiting here prevents payloads from being reordered.
     fn is_way_free(&mut self, cx: &mut Context<'_>) -> bool {
         self.on_way.retain_mut(|taken| Pin::new(taken).poll(cx).is_pending());
         self.on_way.is_empty() && !self.window.has_due()
     }
 
-    /// Sends what the stream has written, as long as a client waits for it. Otherwise it stays in the stream, which
-    /// then knows that the client has not received it.
+    /// Sends stream output for as long as there are requests to carry it. The rest stays in the stream, which treats it
+    /// as undelivered.
     fn deliver(&mut self, cx: &mut Context<'_>, now: Instant) {
         while !self.is_ended && self.window.can_answer() && self.is_way_free(cx) {
             let output = self.read_output(cx);
@@ -293,7 +296,7 @@ impl Session {
         output
     }
 
-    /// Answers the oldest request. The first response says what was agreed (XEP-0124 §7.2).
+    /// Responds to the oldest held request. The first response includes the session parameters (XEP-0124 §7.2).
     fn answer(&mut self, payloads: &[Bytes], now: Instant) {
         if !self.window.is_first_due() {
             return self.window.answer(payloads, now);
@@ -323,8 +326,11 @@ impl Session {
         self.window.answer_with(&attributes, payloads, now);
     }
 
-    /// Ends the session because its stream is gone. Returns the last response, if no client waits for it. The client gets
-    /// only the reason. Earlier payloads are dropped, because the stream has counted them as undelivered.
+    /// Ends the session after its stream has been dropped. Returns the terminal response if no request is available to
+    /// carry it.
+    ///
+    /// Only the stream error is sent. Earlier payloads are discarded because the stream has already treated them as
+    /// undelivered.
     fn end_without_stream(&mut self, cx: &mut Context<'_>) -> Option<BoshResponse> {
         let mut outputs = iter::repeat_with(|| self.read_output(cx));
         let last = outputs.find_map(|output| Some((output.end?, output.payloads)));
@@ -344,7 +350,7 @@ impl Session {
     }
 }
 
-/// Reads the header that the stream has sent.
+/// Parses the server's `<open/>` message.
 fn parse_open(message: &[u8]) -> Option<StreamHeader> {
     match document(message, ns::CLIENT, Limits::own()) {
         Ok(Frame::Element(open)) => Some(StreamHeader::from_open(&open)),
@@ -367,7 +373,7 @@ mod tests {
         Request::parse(xml.as_bytes(), Limits::client()).unwrap()
     }
 
-    /// Lets the server read everything, and then send a payload.
+    /// Drains the server's input, then writes a payload from the server.
     fn say(server: &mut MemoryTransport, payload: &str) {
         let mut cx = Context::from_waker(Waker::noop());
         while server.poll_receive(&mut cx).is_ready() {}
@@ -375,7 +381,7 @@ mod tests {
         assert!(server.poll_flush(&mut cx).is_ready());
     }
 
-    /// A session whose first request is answered, the way to it, and the server's end of its stream.
+    /// Returns an established session, its request channel and the server's end of the stream.
     fn open() -> (Session, mpsc::Sender<QueuedRequest>, MemoryTransport) {
         let first = request(1, "ver='1.6' hold='1'");
         let agreement = Agreement::new(&first, &BoshSettings::default(), Duration::from_secs(55));
@@ -430,7 +436,7 @@ mod tests {
         poll(&mut session);
         assert!(
             fast.try_recv().is_err(),
-            "the response before is not on its connection yet"
+            "previous response has not been picked up yet"
         );
 
         let (response, _) = slow.try_recv().unwrap();
@@ -462,7 +468,7 @@ mod tests {
             say(&mut server, REASON);
             drop(server);
             let Poll::Ready(kept) = session.poll(&mut Context::from_waker(Waker::noop())) else {
-                panic!("the session goes on");
+                panic!("session should have ended");
             };
             assert_eq!(kept.is_none(), has_early_request);
             let response = kept.or_else(|| Some(early?.try_recv().ok()?.0)).unwrap();

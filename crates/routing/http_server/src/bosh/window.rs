@@ -1,5 +1,7 @@
-//! Requests of one session: their order, their repetitions, and their responses (XEP-0124 §8–§14). Knows neither
-//! sockets nor the stream, and gets the time from its caller.
+//! The request window of a BOSH session (XEP-0124 §8–§14).
+//!
+//! Each request is handled once, in request ID (`rid`) order, even if it arrives out of order or is retransmitted. This
+//! state machine performs no I/O, and the caller supplies the current time.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -18,35 +20,36 @@ use super::{
     response::{BoshCondition, BoshResponse},
 };
 
-/// Number of polls in a row that may come too soon. Requests overtake each other, so that single ones seem to.
+/// Number of consecutive premature polls to tolerate, since reordering can make an occasional poll look premature.
 const EARLY_POLLS_MAX: u32 = 10;
-/// Most repetitions of one request. Otherwise they would be a way around the limits on polls.
+/// Maximum retransmissions of a held request, which could otherwise be used to bypass the polling limit.
 const REPETITIONS_MAX: u32 = 10;
-/// Age of a response that the client has not received, after which it is told (§9.2). Younger ones are on their way.
+/// Age at which an unacknowledged response is reported as missing (§9.2). More recent responses may still be in flight.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
-/// Time for the stream to answer the first request. A client that polls waits for it, too: it needs the features.
+/// Time allowed for the stream to respond to the creation request. This applies even to polling clients, which need the
+/// stream features.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
 
-/// Requests of one session. `R` is the way to the client that waits for a response.
+/// Tracks a session's requests and responses. `R` is the handle used to reply to a request.
 pub(super) struct Window<R> {
     pub(super) agreement: Agreement,
     keys: KeySequence,
-    /// Id of the first request.
+    /// ID of the session creation request.
     first: u64,
-    /// Highest id up to which all requests were handled.
+    /// Highest ID up to which all requests have been handled.
     handled: u64,
-    /// Requests that came before an earlier one.
+    /// Requests that have been received but not yet handled, for example because they arrived out of order.
     early: BTreeMap<u64, Early<R>>,
-    /// Handled requests without a response, oldest first.
+    /// Handled requests awaiting a response, oldest first.
     held: VecDeque<Held<R>>,
-    /// The latest responses, oldest first.
+    /// Recent responses, cached for retransmission, oldest first.
     answered: VecDeque<Answered>,
-    /// Responses to send now.
+    /// Responses that are ready to send.
     due: Vec<(R, BoshResponse)>,
-    /// Response that the client seems to have missed, with its age.
+    /// Request ID and age of a response that the client appears to have missed.
     missed: Option<(u64, Duration)>,
     last_contact: Instant,
-    /// Longest silence that is allowed now.
+    /// The negotiated inactivity timeout, or the length of the current pause.
     silence: Duration,
     last_request: Option<LastRequest>,
     /// Whether the latest response had payloads.
@@ -62,9 +65,9 @@ struct Early<R> {
 struct Held<R> {
     rid: u64,
     content: u64,
-    /// `None` if the client has closed the connection. It may repeat the request.
+    /// `None` if the client has disconnected, in which case it may retransmit the request.
     reply: Option<R>,
-    /// Time at which it gets a response in any case.
+    /// Time at which to respond even if there are no payloads.
     until: Instant,
     repetitions: u32,
 }
@@ -76,15 +79,15 @@ struct Answered {
     response: BoshResponse,
 }
 
-/// The latest new request.
+/// The most recent request that was not a retransmission.
 struct LastRequest {
     at: Instant,
     is_empty: bool,
 }
 
 impl<R> Window<R> {
-    /// Creates the window of a session. `first` is the id of its first request, which must be passed to
-    /// [`Window::receive`] like the others.
+    /// Creates a window starting at `first`, the ID of the session creation request. That request must still be passed
+    /// to [`Window::receive`].
     pub(super) fn new(first: u64, agreement: Agreement, now: Instant) -> Self {
         Self {
             silence: agreement.inactivity,
@@ -104,10 +107,12 @@ impl<R> Window<R> {
         }
     }
 
-    /// Takes a request. It is handled in its turn; see [`Window::next_request`].
+    /// Accepts a request, to be returned in order by [`Window::next_request`].
     ///
     /// # Errors
-    /// The condition that ends the session. The request then waits for the last response, like the others.
+    ///
+    /// Returns the condition with which the caller must terminate the session. The request still receives a response,
+    /// like any other pending request.
     pub(super) fn receive(&mut self, request: Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
         self.last_contact = now;
         if request.rid <= self.handled {
@@ -128,9 +133,9 @@ impl<R> Window<R> {
         checked
     }
 
-    /// Checks the id of a new request, and whether the client sends too many (§11, §12, §14.2).
+    /// Validates a new request's ID and checks for overactivity (§11, §12, §14.2).
     fn check_new(&mut self, request: &Request, now: Instant) -> Result<(), BoshCondition> {
-        // One more request may pause or end the session.
+        // One extra request is allowed if it pauses or terminates the session.
         let is_extra = matches!(request.action, Action::Pause(_) | Action::Terminate);
         let most = self.agreement.requests + usize::from(is_extra);
         if request.rid - self.handled > most as u64 {
@@ -151,7 +156,7 @@ impl<R> Window<R> {
         Ok(())
     }
 
-    /// Whether the client asks for payloads sooner than agreed, without need.
+    /// Returns whether `request` is an unnecessary poll sent before the polling interval has elapsed.
     fn is_early_poll(&self, request: &Request, unanswered: usize, now: Instant) -> bool {
         let Some(last) = &self.last_request else { return false };
         if !request.is_empty() || now - last.at >= self.agreement.polling {
@@ -164,11 +169,11 @@ impl<R> Window<R> {
         }
     }
 
-    /// Handles a request that came before (§14.3): sends its response again, or moves the wait for it to the newest
-    /// connection.
+    /// Handles a retransmitted request (§14.3) by resending the cached response or, if the request is still held,
+    /// moving it to the new connection.
     fn repeat(&mut self, request: &Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
         let (rid, content) = (request.rid, content_hash(request));
-        // Another content is an error of the client, or comes from somebody else. The session goes on.
+        // Mismatched content indicates a client bug or a forged request. Reject it without ending the session.
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         if let Some(held) = self.held.iter_mut().find(|held| held.rid == rid) {
             if held.content != content {
@@ -179,14 +184,14 @@ impl<R> Window<R> {
             held.until = held.until.max(now);
             let (before, repetitions) = (held.reply.replace(reply), held.repetitions);
             self.due
-                .extend(before.map(|before| (before, BoshResponse::replaced(&self.agreement))));
+                .extend(before.map(|reply| (reply, BoshResponse::replaced(&self.agreement))));
             return if repetitions > REPETITIONS_MAX {
                 Err(BoshCondition::PolicyViolation)
             } else {
                 Ok(())
             };
         }
-        match self.answered.iter().find(|answered| answered.rid == rid) {
+        match self.answered.iter().find(|cached| cached.rid == rid) {
             Some(answered) if answered.content == content => self.due.push((reply, answered.response.clone())),
             Some(_) => self.due.push((reply, not_found())),
             None => {
@@ -197,10 +202,11 @@ impl<R> Window<R> {
         Ok(())
     }
 
-    /// Returns the next request in order, if it has come. From now on it waits for its response.
+    /// Returns the next request in sequence, if it has arrived, and holds it open for a response.
     ///
     /// # Errors
-    /// `item-not-found` if its key is wrong. That ends the session.
+    ///
+    /// Returns `item-not-found` if the request's key is invalid, which ends the session.
     pub(super) fn next_request(&mut self, now: Instant) -> Result<Option<Request>, BoshCondition> {
         let Some(Early { request, reply }) = self.early.remove(&(self.handled + 1)) else {
             return Ok(None);
@@ -230,21 +236,20 @@ impl<R> Window<R> {
         Ok(Some(request))
     }
 
-    /// Looks for a response that the client has not received, by its acknowledgement (§9.2).
+    /// Returns whether the request's `ack` reveals a lost response, and records it for reporting (§9.2).
     fn find_missed(&mut self, request: &Request, now: Instant) -> bool {
-        let Some(ack) = request
-            .ack
-            .filter(|_| self.agreement.has_acks && request.rid != self.first)
-        else {
-            return false;
-        };
-        let missed = self.answered.iter().find(|answered| answered.rid - 1 == ack);
+        if !self.agreement.has_acks || request.rid == self.first {
+        return false;
+        }
+        let Some(ack) = request.ack else { return false };
+
+        let missed = self.answered.iter().find(|cached| cached.rid - 1 == ack);
         let missed = missed.map(|answered| (answered.rid, now - answered.at));
         self.missed = missed.filter(|(_, age)| *age >= REPORT_DELAY);
         self.missed.is_some()
     }
 
-    /// Answers all requests at once, and allows a longer silence (§10).
+    /// Responds to all held requests immediately and extends the inactivity timeout (§10).
     fn pause(&mut self, silence: Duration, now: Instant) {
         while !self.held.is_empty() {
             self.answer(&[], now);
@@ -252,7 +257,7 @@ impl<R> Window<R> {
         self.silence = silence.min(self.agreement.max_pause);
     }
 
-    /// Forgets connections that clients have closed.
+    /// Drops the reply handles of held requests whose connections have closed.
     pub(super) fn forget_closed(&mut self, now: Instant, mut is_closed: impl FnMut(&mut R) -> bool) {
         for held in &mut self.held {
             if held.reply.as_mut().is_some_and(&mut is_closed) {
@@ -262,17 +267,17 @@ impl<R> Window<R> {
         }
     }
 
-    /// Whether a client waits for a response, so that payloads can be sent.
+    /// Returns whether the oldest held request is still connected and can carry payloads.
     pub(super) fn can_answer(&self) -> bool {
         self.held.front().is_some_and(|held| held.reply.is_some())
     }
 
-    /// Answers the oldest request.
+    /// Responds to the oldest held request.
     pub(super) fn answer(&mut self, payloads: &[Bytes], now: Instant) {
         self.answer_with(&[], payloads, now);
     }
 
-    /// Like [`Window::answer`], with more attributes.
+    /// Like [`Window::answer`], but adds extra attributes to the `<body/>`.
     pub(super) fn answer_with(&mut self, more: &[(&str, &str)], payloads: &[Bytes], now: Instant) {
         let Some(held) = self.held.pop_front() else { return };
         let numbers = self.numbers(held.rid);
@@ -295,7 +300,7 @@ impl<R> Window<R> {
         }
     }
 
-    /// Attributes of the response to a request that tell numbers of requests (§9).
+    /// Returns the acknowledgment attributes for the response to request `rid` (§9).
     fn numbers(&mut self, rid: u64) -> Vec<(&'static str, String)> {
         let mut numbers = Vec::new();
         if self.agreement.has_acks && (rid == self.first || self.handled != rid) {
@@ -308,18 +313,19 @@ impl<R> Window<R> {
         numbers
     }
 
-    /// Whether the next response is the one to the first request, which has more attributes.
+    /// Returns whether the next response is the session creation response, which has extra attributes.
     pub(super) fn is_first_due(&self) -> bool {
         self.held.front().is_some_and(|held| held.rid == self.first)
     }
 
-    /// Whether a request must be answered now, with payloads or without: it has waited long enough, or too many wait.
+    /// Returns whether a response must be sent even without payloads, because a request has timed out or too many are
+    /// held.
     pub(super) fn is_answer_due(&self, now: Instant) -> bool {
         let is_over = self.held.front().is_some_and(|held| held.until <= now);
         is_over || self.held.len() > self.agreement.hold.max(1)
     }
 
-    /// Ends the session: the oldest request gets the last response, the others get empty ones (§13).
+    /// Ends the session, sending the terminal response to the oldest request and empty responses to the rest (§13).
     pub(super) fn terminate(&mut self, condition: Option<BoshCondition>, payloads: &[Bytes]) {
         let held = mem::take(&mut self.held).into_iter().filter_map(|held| held.reply);
         let early = mem::take(&mut self.early).into_values().map(|early| early.reply);
@@ -330,22 +336,23 @@ impl<R> Window<R> {
         }
     }
 
-    /// Whether any client waits for a response, also to a request that came too early.
+    /// Returns whether any request, including an out-of-order one, is waiting for a response.
     pub(super) fn has_waiting_client(&self) -> bool {
         self.has_connection() || !self.early.is_empty()
     }
 
-    /// Whether there are responses to send now.
+    /// Returns whether any responses are ready to send.
     pub(super) fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// Returns the responses to send now.
+    /// Takes the responses that are ready to send.
     pub(super) fn take_due(&mut self) -> Vec<(R, BoshResponse)> {
         mem::take(&mut self.due)
     }
 
-    /// Time at which [`Window::is_answer_due`] or [`Window::is_inactive`] becomes true, if nothing happens before.
+    /// Returns the time at which [`Window::is_answer_due`] or [`Window::is_inactive`] will become true if nothing else
+    /// happens.
     pub(super) fn deadline(&self) -> Instant {
         let silence = self.inactive_at();
         match self.held.front() {
@@ -355,12 +362,12 @@ impl<R> Window<R> {
         }
     }
 
-    /// Whether the client was silent for too long.
+    /// Returns whether the inactivity timeout has expired.
     pub(super) fn is_inactive(&self, now: Instant) -> bool {
         !self.has_connection() && now >= self.inactive_at()
     }
 
-    /// Time by which the next request must come, if none waits.
+    /// Returns the time by which the next request must arrive if none is being held.
     pub(super) fn inactive_at(&self) -> Instant {
         self.last_contact + self.silence
     }
@@ -370,7 +377,7 @@ impl<R> Window<R> {
     }
 }
 
-/// Hash of what a request does. A repetition must do the same.
+/// Hashes a request's payloads and action, which a retransmission must match.
 fn content_hash(request: &Request) -> u64 {
     let mut hasher = DefaultHasher::new();
     request.payloads.hash(&mut hasher);

@@ -11,10 +11,10 @@ use crate::bosh::{
     response::BoshCondition,
 };
 
-/// Id of the first request.
+/// ID of the session creation request.
 const FIRST: u64 = 100;
 
-/// A session whose replies are numbered, and its clock.
+/// A window with a manual clock, using integers as reply handles.
 struct Session {
     window: Window<u32>,
     now: Instant,
@@ -30,7 +30,7 @@ fn secs(secs: u64) -> Duration {
 }
 
 impl Session {
-    /// A session whose first request has these attributes and got its response.
+    /// Returns an established session that was created with the given attributes.
     fn open(attributes: &str) -> Self {
         let first = request(FIRST, &format!("ver='1.6' {attributes}>"));
         let agreement = Agreement::new(&first, &BoshSettings::default(), secs(55));
@@ -51,7 +51,7 @@ impl Session {
         self.window.receive(request(rid, rest), reply, self.now)
     }
 
-    /// Handles all requests whose turn it is, and returns their ids. Answers those that have waited long enough.
+    /// Handles all in-order requests, responds to those that are due, and returns the handled IDs.
     fn handle(&mut self) -> Vec<u64> {
         let mut handled = Vec::new();
         while let Some(request) = self.window.next_request(self.now).unwrap() {
@@ -63,13 +63,13 @@ impl Session {
         handled
     }
 
-    /// The stream has a payload for the client.
+    /// Sends a payload to the client.
     fn say(&mut self, payload: &'static str) {
         assert!(self.window.can_answer());
         self.window.answer(&[Bytes::from_static(payload.as_bytes())], self.now);
     }
 
-    /// Responses sent since the last call: to whom, and what is inside of `<body xmlns='…'`.
+    /// Returns the responses sent since the last call, as the reply handle and the text after `<body xmlns='…'`.
     fn sent(&mut self) -> Vec<(u32, String)> {
         let due = self.window.take_due().into_iter();
         due.map(|(reply, response)| {
@@ -117,7 +117,7 @@ fn requests_that_overtake_others_wait_for_their_turn() {
     assert_eq!(session.handle(), [0; 0]);
     assert!(
         !session.window.can_answer(),
-        "the response to an earlier request comes first"
+        "earlier request must get its response first"
     );
     session.receive(101, "><a xmlns='a'/>", 1).unwrap();
     assert_eq!(session.handle(), [101, 102]);
@@ -130,7 +130,7 @@ fn a_repeated_request_gets_the_same_response_and_is_handled_once() {
     let message = "><message xmlns='jabber:client'/>";
     session.receive(101, message, 1).unwrap();
     assert_eq!(session.handle(), [101]);
-    // While it waits, the newest connection gets the response.
+    // Retransmitting a held request moves it to the new connection.
     session.receive(101, message, 2).unwrap();
     assert_eq!(session.handle(), [0; 0]);
     session.assert_sent(&[(1, " type='error'/>")]);
@@ -139,7 +139,7 @@ fn a_repeated_request_gets_the_same_response_and_is_handled_once() {
     session.receive(101, message, 3).unwrap();
     assert_eq!(session.handle(), [0; 0]);
     session.assert_sent(&[(3, "><a/></body>")]);
-    // Another content under the same number is not a repetition.
+    // Different content with the same ID is not a retransmission.
     session
         .receive(101, "><message xmlns='jabber:client' id='x'/>", 4)
         .unwrap();
@@ -180,7 +180,7 @@ fn ids_outside_of_the_window_and_too_many_requests_end_the_session() {
         }
         assert_eq!(session.receive(*last, ">", 2), Err(condition), "{rids:?}");
     }
-    // The stream accepts no input, so that the requests wait.
+    // Simulate a stream that accepts no input, so that requests pile up.
     let mut session = Session::open("hold='1'");
     session.receive(101, ">", 1).unwrap();
     session.window.next_request(session.now).unwrap();
@@ -207,7 +207,7 @@ fn a_client_that_always_polls_too_soon_is_refused() {
         if received.is_err() {
             break received;
         }
-        assert_eq!(session.sent().len(), 1, "each poll is answered at once");
+        assert_eq!(session.sent().len(), 1, "each poll should get an immediate response");
         session.now += secs(1);
     };
     assert_eq!((refused, polls), (Err(BoshCondition::PolicyViolation), 12));
@@ -245,7 +245,7 @@ fn silence_ends_a_session_unless_a_request_waits_or_a_pause_was_announced() {
     session.receive(103, "pause='1000'>", 3).unwrap();
     session.handle();
     session.now += secs(55);
-    assert!(session.window.is_inactive(session.now), "longer than a pause may be");
+    assert!(session.window.is_inactive(session.now), "pause should be capped");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn acknowledgements_tell_what_has_arrived() {
     session.assert_sent(&[(1, " ack='102'/>")]);
     session.say("<b/>");
     session.assert_sent(&[(2, "><b/></body>")]);
-    // The client has not received the response to 102 for a while.
+    // Three seconds later, the client still has not received the response to 102.
     session.now += secs(3);
     session.receive(103, "ack='101'>", 3).unwrap();
     session.handle();
@@ -274,7 +274,7 @@ fn a_wrong_key_ends_the_session() {
     window.next_request(now).unwrap().unwrap();
     window.receive(request(101, "key='0000'>"), 1, now).unwrap();
     assert_eq!(window.next_request(now), Err(BoshCondition::ItemNotFound));
-    // Without a version, the client knows only HTTP errors.
+    // A client that sends no version understands only HTTP errors.
     window.terminate(Some(BoshCondition::ItemNotFound), &[]);
     let statuses: Vec<_> = window
         .take_due()

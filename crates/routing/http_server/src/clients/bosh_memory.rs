@@ -1,5 +1,7 @@
-//! Memory for the bodies of BOSH requests and responses. Each may be on a connection of its own, and one address may have
-//! a thousand connections. So large bodies are limited for each address.
+//! Memory limits for BOSH request and response bodies.
+//!
+//! Every body may use a separate connection, and one IP address may have a thousand connections, so large bodies are
+//! limited per IP address.
 
 use std::{
     collections::BTreeMap,
@@ -17,15 +19,15 @@ use transport::client_network;
 
 use crate::BOSH_REQUEST_BYTES;
 
-/// Time for a client to send the body of a request.
+/// Time allowed for a client to send a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bodies up to this size are not limited. Requests before a login are smaller.
+/// Bodies up to this size, which includes all requests before login, are exempt from the limits.
 const SMALL_BODY_BYTES: usize = 16 * 1024;
-/// Maximum number of large requests in memory. Anybody can send them.
+/// Maximum number of large requests in memory. Sending one requires no authentication.
 const LARGE_REQUESTS_MAX: usize = 64;
-/// Maximum number of large requests from one address. Otherwise one that sends slowly could keep all others waiting.
+/// Maximum number of large requests per IP address, so that one slow sender cannot block all others.
 const LARGE_REQUESTS_OF_ADDRESS_MAX: usize = 8;
-/// Maximum size of the large responses that wait for one address, in bytes. A single response may exceed it.
+/// Maximum total size of large unread responses per IP address. A single response may exceed this.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) const LARGE_REQUESTS: Limit = Limit {
@@ -36,25 +38,25 @@ pub(crate) const LARGE_REQUESTS: Limit = Limit {
         ("port", Bound::Fixed(LARGE_REQUESTS_MAX)),
         ("IP address", Bound::Fixed(LARGE_REQUESTS_OF_ADDRESS_MAX)),
     ],
-    excess: "The request waits, and is refused if that takes long.",
+    excess: "The request waits, and is rejected if it times out.",
 };
 
 pub(crate) const UNREAD: Limit = Limit {
     name: "bosh_unread_responses",
-    subject: "Large BOSH responses that are not read yet",
+    subject: "Large unread BOSH responses",
     unit: Unit::Bytes,
     bounds: &[("IP address", Bound::Fixed(UNREAD_BYTES_MAX))],
-    excess: "The connections of the oldest are closed. Their clients can ask again.",
+    excess: "The connections with the oldest responses are closed. Their clients can retry.",
 };
 
-/// Memory of one listener. Clones share it.
+/// Tracks body memory for one listener. Clones share the same budgets.
 #[derive(Clone)]
 pub(super) struct BodyMemory {
     requests: Budget<IpAddr>,
     unread: Arc<Mutex<UnreadResponses>>,
 }
 
-/// Large responses that their connections have not sent yet.
+/// Large responses that have not yet been written to their connections.
 #[derive(Default)]
 struct UnreadResponses {
     /// Size of each response, and the token that closes its connection.
@@ -62,7 +64,7 @@ struct UnreadResponses {
     last_number: u64,
 }
 
-/// Address of the client, and a number that grows with each response.
+/// The client's network and a response sequence number.
 type ResponseId = (IpAddr, u64);
 
 /// A body with its permit, which is released when the body is dropped.
@@ -71,7 +73,7 @@ struct WithPermit<P> {
     _permit: P,
 }
 
-/// Removes a response from the unread ones when it is dropped.
+/// Guard that stops counting a response as unread when dropped.
 struct Unread(BodyMemory, ResponseId);
 
 impl Default for BodyMemory {
@@ -84,8 +86,10 @@ impl Default for BodyMemory {
 }
 
 impl BodyMemory {
-    /// Reads the body of a request from this address. `None` if it comes too slowly, or ends early. One that is too
-    /// large is cut off a byte after the limit. Drop the result soon: other large requests may wait for that.
+    /// Reads a request body. Returns `None` on timeout or if the body is incomplete.
+    ///
+    /// An oversized body is truncated to one byte over the limit. The result may hold a permit that other large
+    /// requests are waiting for, so drop it promptly.
     pub(super) async fn read(&self, body: Body, from: IpAddr) -> Option<Bytes> {
         let size = body.size_hint().upper();
         let is_small = size.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64);
@@ -108,8 +112,10 @@ impl BodyMemory {
         timeout(BODY_TIMEOUT, reading).await.ok().flatten()
     }
 
-    /// Counts the body of a response for this address until the result is dropped. If too many bytes wait for the
-    /// address, cancels `closing` of the oldest responses. Their clients can ask for them again (XEP-0124 §14.3).
+    /// Charges a response body to the IP address `to` until the returned buffer is dropped.
+    ///
+    /// If this exceeds the address's quota, the connections with the oldest responses are closed through their
+    /// `closing` tokens. Their clients can retransmit the requests (XEP-0124 §14.3).
     pub(super) fn count_response(&self, body: Bytes, to: IpAddr, closing: &CancellationToken) -> Bytes {
         if body.len() <= SMALL_BODY_BYTES {
             return body;

@@ -1,4 +1,4 @@
-//! HTTP requests of BOSH sessions (XEP-0124 §5).
+//! HTTP handlers for BOSH (XEP-0124 §5).
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use super::{
 };
 use crate::{BoshResponse, bosh::BoshClient};
 
-/// Methods that other web pages may use.
+/// Methods allowed in cross-origin requests.
 const METHODS: &str = "POST, OPTIONS";
 
-/// Methods of the paths for BOSH.
+/// Returns the handlers to mount on each BOSH path.
 pub(super) fn methods() -> MethodRouter<ClientPages> {
     post(answer).options(preflight).get(explain)
 }
@@ -52,7 +52,7 @@ async fn answer(
     };
     let response = match memory.read(body, client.address.ip()).await {
         Some(body) => pages.bosh.answer(body, &client, &settings.bosh).await,
-        // Its session, if it has one, goes on.
+        // A recoverable error leaves any existing session intact.
         None => BoshResponse::try_again(),
     };
     let BoshResponse {
@@ -67,19 +67,21 @@ async fn answer(
     (status, cors, fixed, [(CONTENT_TYPE, content_type)], body).into_response()
 }
 
-/// Whether a browser sends a form, and would show the response as a page of this server. The author of the form decides
-/// which stanzas are in that response. Without TLS, browsers send only the second header.
+/// Returns whether the request is a browser navigation, such as a form submission.
+///
+/// The browser would render the response under this server's origin, and the form's author controls the stanzas in it.
+/// Over plain HTTP, browsers send only `Upgrade-Insecure-Requests`, not `Sec-Fetch-Mode`.
 fn is_navigation(headers: &HeaderMap) -> bool {
     let mode = headers.get("sec-fetch-mode");
     mode.is_some_and(|mode| mode == "navigate") || headers.contains_key(UPGRADE_INSECURE_REQUESTS)
 }
 
-/// Answers browsers that ask whether a page of another site may send requests.
+/// Handles CORS preflight requests.
 async fn preflight(State(pages): State<ClientPages>, headers: HeaderMap) -> Response {
     let cors = origins::response_headers(&headers, &pages.settings.load().origins, METHODS);
     (StatusCode::NO_CONTENT, cors).into_response()
 }
 
 async fn explain() -> &'static str {
-    "This address is for chat programs (XMPP over BOSH).\n"
+    "This endpoint is for XMPP clients (BOSH).\n"
 }

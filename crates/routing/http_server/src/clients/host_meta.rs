@@ -1,6 +1,6 @@
-//! XEP-0156: Discovering Alternative XMPP Connection Methods, and XEP-0487: Host Meta 2. Tells clients the addresses of
-//! WebSocket and BOSH, in `/.well-known/host-meta` (RFC 6415). The JSON format also has the ports for direct TLS, for
-//! clients and for other servers.
+//! Connection discovery through `/.well-known/host-meta` (RFC 6415, XEP-0156 and XEP-0487).
+//!
+//! Both formats advertise the WebSocket and BOSH URLs. The JSON format also lists the direct TLS ports for c2s and s2s.
 
 use std::net::IpAddr;
 
@@ -18,36 +18,37 @@ use crate::HttpSettings;
 const XRD: &str = "http://docs.oasis-open.org/ns/xri/xrd-1.0";
 const WEBSOCKET: &str = "urn:xmpp:alt-connections:websocket";
 const BOSH: &str = "urn:xmpp:alt-connections:xbosh";
-/// XEP-0368 for clients, in XEP-0487.
+/// XEP-0487 link relation for c2s direct TLS (XEP-0368).
 const CLIENT_TLS: &str = "urn:xmpp:alt-connections:tls";
-/// XEP-0368 for other servers, in XEP-0487.
+/// XEP-0487 link relation for s2s direct TLS (XEP-0368).
 const SERVER_TLS: &str = "urn:xmpp:alt-connections:s2s-tls";
-/// Time in seconds for which clients may remember the addresses.
+/// Number of seconds for which clients may cache the document.
 const TTL: u32 = 3600;
 
-/// Ports for direct TLS (XEP-0368), if there are any.
+/// The direct TLS ports (XEP-0368) to advertise.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DirectTlsPorts {
-    /// Port for clients.
+    /// The c2s port, if enabled.
     pub clients: Option<u16>,
-    /// Port for other servers.
+    /// The s2s port, if enabled.
     pub servers: Option<u16>,
 }
 
-/// Addresses of one host.
+/// Connection endpoints for one virtual host.
 pub(super) struct HostMeta {
     /// XMPP domain.
     domain: String,
-    /// Whether the addresses begin with `wss` and `https`.
+    /// Whether the URLs use `wss` and `https`.
     is_secure: bool,
-    /// Host and port of the addresses.
+    /// Hostname and port used in the URLs.
     authority: String,
 }
 
 impl HostMeta {
-    /// Finds the addresses for a request. Without the setting for the public address, they are those with which the
-    /// client has reached this server, by TLS or not. `None` if it asked for a host that is not served here: a wrong
-    /// `Host` header must not find its way into a cache.
+    /// Determines the endpoints from the configured public URL, falling back to the URL that the client requested.
+    ///
+    /// The fallback returns `None` for a host that is not served here, so that a forged `Host` header cannot poison
+    /// caches.
     pub(super) fn find(
         uri: &Uri,
         headers: &HeaderMap,
@@ -74,8 +75,8 @@ impl HostMeta {
         let authority = requested?;
         Some(Self {
             domain: domain?,
-            // XEP-0156 §3.2 allows only encrypted addresses. If this request was not encrypted, there is a proxy that
-            // does it, or the client runs on this machine.
+            // XEP-0156 §3.2 allows only secure URLs. A plaintext request implies either a TLS-terminating proxy or a
+            // client on this machine.
             is_secure: is_tls || authority.host() != "localhost",
             authority: authority.to_string(),
         })
@@ -93,7 +94,7 @@ impl HostMeta {
         ]
     }
 
-    /// The document in XML (XRD).
+    /// Renders the document as XML (XRD).
     pub(super) fn to_xml(&self) -> String {
         let links = self
             .links()
@@ -102,8 +103,8 @@ impl HostMeta {
         format!("<?xml version='1.0' encoding='utf-8'?>\n{}\n", xrd.to_xml())
     }
 
-    /// The document in JSON (JRD). With the addresses of the machine, it has everything that clients and other servers
-    /// otherwise look up in DNS (XEP-0487).
+    /// Renders the document as JSON (JRD). Given `addresses`, it includes everything that clients and remote servers
+    /// would otherwise look up in DNS (XEP-0487).
     pub(super) fn to_json(&self, addresses: &[IpAddr], direct_tls: DirectTlsPorts) -> Value {
         let links = self.links().map(|(rel, href)| json!({ "rel": rel, "href": href }));
         let mut links = Vec::from(links);
@@ -123,7 +124,7 @@ impl HostMeta {
     }
 }
 
-/// Adds what a client needs for a connection without DNS. Links with a lower priority are tried first.
+/// Adds the fields that a client needs to connect without DNS. Lower priority values are tried first.
 fn connect(link: &mut Value, priority: u32, sni: &str, addresses: &[IpAddr]) {
     link["priority"] = priority.into();
     link["weight"] = 50.into();
@@ -131,7 +132,7 @@ fn connect(link: &mut Value, priority: u32, sni: &str, addresses: &[IpAddr]) {
     link["ips"] = addresses.iter().map(IpAddr::to_string).collect();
 }
 
-/// Host and port for which the client asked. `None` if that is not clear.
+/// Returns the requested hostname and port, or `None` if they are missing, invalid or ambiguous.
 pub(super) fn requested_authority(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
     let mut lines = headers.get_all(HOST).iter();
     let line = lines.next();
@@ -146,7 +147,8 @@ pub(super) fn requested_authority(uri: &Uri, headers: &HeaderMap) -> Option<Auth
     (!authority.as_str().contains('@')).then_some(authority)
 }
 
-/// The XMPP domain of an authority. Browsers write names with other letters than English ones as ASCII (`xn--…`).
+/// Converts a URL authority to an XMPP domain, decoding the Punycode (`xn--…`) that browsers send for internationalized
+/// names.
 pub(super) fn domain_of(authority: &Authority) -> Option<String> {
     let host = Jid::from_parts(None, authority.host(), None).ok()?;
     Some(host.domain().to_owned())
@@ -159,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    /// The first link for a request with this `Host` header.
+    /// Returns the WebSocket URL advertised for a request with this `Host` header.
     fn websocket(host: &'static str, public_url: &str) -> Option<String> {
         let settings = HttpSettings {
             public_url: public_url.to_owned(),

@@ -1,4 +1,4 @@
-//! Connections of chat clients over HTTP. The limits on connections are those of all chat clients.
+//! The HTTP listener for XMPP clients. It shares its connection limits with the other client listeners.
 
 use std::{
     convert::Infallible,
@@ -33,66 +33,66 @@ use super::{
 };
 use crate::{forwarded, joined_body::JoinedBody, sandbox};
 
-/// Timeout for the head of a request. Also closes connections on which no next request comes.
+/// Timeout for reading request headers, which also closes idle keep-alive connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// Largest head of a request in bytes.
+/// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Age at which a connection gets no further request. Clients open a new one. A WebSocket has no such limit.
+/// Age at which a connection stops accepting requests, forcing the client to reconnect. WebSockets are exempt.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
-/// Time for the last response of such a connection: an upload or a download may take an hour.
+/// Time allowed for the final request on an expired connection. An upload or download can take up to an hour.
 const LAST_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Time for the last response when the server stops, in addition to the longest wait of a BOSH request.
+/// Time allowed for the final response at shutdown, on top of the maximum BOSH wait.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A listener for chat clients over HTTP.
+/// An HTTP or HTTPS listener for XMPP clients.
 pub struct ClientListener {
-    /// Listening socket, with its limits on connections.
+    /// The listening socket and its connection limits.
     pub listener: Listener,
-    /// TLS, if connections use it. It must offer the application protocol `http/1.1` and request no client
-    /// certificates: browsers would ask their users for one.
+    /// TLS configuration, or `None` for plain HTTP. It must offer `http/1.1` via ALPN and must not request client
+    /// certificates, since browsers would prompt the user for one.
     pub tls: Option<TlsServer>,
 }
 
 /// Client that sent a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct HttpClient {
-    /// Its own address, also behind a proxy. Then the port is unknown, and 0.
+    /// The client's own socket address. Behind a proxy, the port is unknown and set to 0.
     pub(super) address: SocketAddr,
-    /// Whether nobody can read the request on its way to this machine.
+    /// Whether the request was protected from eavesdropping in transit to this machine.
     pub(super) is_encrypted: bool,
-    /// Whether the TLS connection ends in this process.
+    /// Whether TLS terminates in this process.
     pub(super) is_tls: bool,
 }
 
 impl HttpClient {
-    /// Whether the client is behind a proxy.
+    /// Returns whether the client is behind a proxy.
     pub(super) fn is_forwarded(&self) -> bool {
         self.address.port() == 0
     }
 }
 
-/// The connection of a request. A WebSocket takes it over.
+/// Per-connection state that is available to request handlers.
 pub(super) struct Socket {
     pub(super) meter: Arc<ReadMeter>,
-    /// Closes the connection at once, unless it has become a WebSocket.
+    /// Closes the connection immediately, unless it has been upgraded to a WebSocket.
     pub(super) closing: CancellationToken,
     owned: Mutex<Option<Owned>>,
 }
 
-/// Permit and TLS parameters of a connection. The stream on its WebSocket takes them.
+/// State that moves from the HTTP connection to the XMPP stream on a WebSocket upgrade.
 pub(super) struct Owned {
     pub(super) permit: ConnectionPermit,
     pub(super) tls: Option<TlsInfo>,
 }
 
 impl Socket {
-    /// Returns the permit and the TLS parameters; `None` from the second call on.
+    /// Takes the permit and TLS parameters. Returns `None` if they have already been taken.
     pub(super) fn take(&self) -> Option<Owned> {
         self.owned.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
-/// Everything that the connections of a listener share.
+/// State shared by all of a listener's connections.
 #[derive(Clone)]
 struct Server {
     tls: Option<TlsServer>,
@@ -101,7 +101,7 @@ struct Server {
     stop: CancellationToken,
 }
 
-/// Serves chat clients until `stop`, then finishes open requests.
+/// Serves clients until `stop` is canceled, then waits for in-flight requests to finish.
 #[crate::boxed]
 pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: CancellationToken) {
     let socket = match listener.tls {
@@ -124,9 +124,9 @@ pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: C
     open.wait().await;
 }
 
-/// The response on a connection that a limit refuses (RFC 6585 §4).
+/// Builds the raw 429 response for a connection that exceeds a limit (RFC 6585 §4).
 fn refusal_response(refusal: Refusal) -> String {
-    let text = format!("Refused: {refusal}. Try again later.\n");
+    let text = format!("Connection rejected: {refusal}. Try again later.\n");
     let length = text.len();
     format!("HTTP/1.1 429 Too Many Requests\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{text}")
 }
@@ -136,14 +136,15 @@ impl Server {
         let Accepted {
             socket, peer, permit, ..
         } = accepted;
-        // Anybody can ask for large files on many connections. Stanzas for a slow WebSocket wait in its inbox.
+        // Cap the kernel send buffer, since anyone can request large files on many connections. Stanzas for a slow
+        // WebSocket then queue in its session's inbox.
         limit_unsent_bytes(&socket);
         let (io, tls) = match &self.tls {
             None => (Io::from(socket), None),
             Some(tls) => match tls.accept(socket).await {
                 Ok((io, info)) => (io, Some(info)),
                 Err(error) => {
-                    tracing::debug!(target: "http", %peer, %error, "TLS handshake of a chat client failed");
+                    tracing::debug!(target: "http", %peer, %error, "client TLS handshake failed");
                     return;
                 }
             },
@@ -163,6 +164,7 @@ impl Server {
             closing: closing.clone(),
             owned: Mutex::new(Some(owned)),
         });
+
         let (router, settings) = (TowerToHyperService::new(router), Arc::clone(&pages.settings));
         let service = service_fn(move |mut request: Request<Incoming>| {
             let client = find_client(peer, is_tls, request.headers(), &settings.load().proxies);
@@ -182,6 +184,7 @@ impl Server {
                 Ok::<_, Infallible>(sandbox::by_default(response))
             }
         });
+
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
@@ -205,18 +208,19 @@ impl Server {
             }
         };
         if let Some(Err(error)) = closing.run_until_cancelled(serving).await {
-            tracing::debug!(target: "http", %peer, %error, "HTTP connection of a chat client failed");
+            tracing::debug!(target: "http", %peer, %error, "client HTTP connection failed");
         }
     }
 }
 
-/// Finds the client of a request, and whether its way to this machine is encrypted. `None`: it came through a proxy
-/// that does not say for whom, or is not listed.
+/// Identifies the client behind a request and determines whether its connection is secure.
+///
+/// Returns `None` if the request came through a proxy that is not trusted or does not identify the client.
 fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[Network]) -> Option<HttpClient> {
     let ip = forwarded::client(peer.ip(), headers, proxies)?;
     let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
-    // Data from a program on this machine never crosses a network. A proxy uses TLS with the client, unless its header
-    // says no.
+    // Loopback traffic never crosses a network. A trusted proxy is assumed to terminate TLS unless `X-Forwarded-Proto`
+    // says otherwise.
     let is_trusted = is_proxy || peer.ip().to_canonical().is_loopback();
     let is_plain = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "http");
     let is_forwarded = ip != peer.ip().to_canonical();
@@ -228,9 +232,9 @@ fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[N
 }
 
 fn unknown_client() -> Response {
-    let text = "This request came through a proxy that is not listed, or that does not name your address. Run on the \
-                server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For or \
-                Forwarded, not both.\n";
+    let text = "This request came through a proxy that is not trusted or did not report your IP address. To trust it, run \
+         on the server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For or \
+         Forwarded, not both.\n";
     (StatusCode::FORBIDDEN, text).into_response()
 }
 
@@ -263,7 +267,7 @@ mod tests {
                 &[("x-forwarded-for", "192.0.2.1"), ("x-forwarded-proto", "http")],
                 Some(("192.0.2.1:0", false)),
             ),
-            // Anybody can send these headers.
+            // These headers are ignored from an untrusted source, since anyone can forge them.
             (
                 "198.51.100.1:5",
                 false,

@@ -1,7 +1,7 @@
-//! The connection of a chat client.
+//! An I/O wrapper that counts bytes read, to bound the memory used by an incomplete WebSocket message.
 //!
-//! It counts what it reads, so that an unfinished WebSocket message cannot take more memory than it may. The
-//! WebSocket itself has one limit only, from its start to its end, but a client may send little before its login.
+//! The WebSocket library's own size limit is fixed for the lifetime of the connection, whereas we need a much lower
+//! limit before login.
 
 use std::{
     io,
@@ -16,10 +16,10 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use transport::Io;
 
-/// Bytes for the heads of frames, in addition to the limit for a message.
+/// Allowance for frame headers on top of the message size limit.
 const FRAME_HEADS_BYTES: usize = 1024;
 
-/// Bytes read from a connection, and their limit.
+/// Tracks the bytes read from a connection against an adjustable limit.
 #[derive(Debug)]
 pub(crate) struct ReadMeter {
     /// Bytes since the last complete message.
@@ -29,14 +29,14 @@ pub(crate) struct ReadMeter {
     is_mid_frame: AtomicBool,
 }
 
-/// A connection with its meter, and the files that it sends.
+/// A connection whose reads fail once its `ReadMeter` reaches the limit.
 pub(crate) struct MeteredIo {
     io: Io,
     meter: Arc<ReadMeter>,
 }
 
 impl Default for ReadMeter {
-    /// Without a limit, as for HTTP requests.
+    /// Creates a meter with no limit, as used for ordinary HTTP requests.
     fn default() -> Self {
         Self {
             bytes: AtomicUsize::new(0),
@@ -47,7 +47,7 @@ impl Default for ReadMeter {
 }
 
 impl ReadMeter {
-    /// Sets the limit for one message. Counts anew.
+    /// Sets the per-message limit and resets the count.
     pub(crate) fn set_message_limit(&self, bytes: usize) {
         self.limit
             .store(bytes.saturating_add(FRAME_HEADS_BYTES), Ordering::Relaxed);
@@ -60,7 +60,7 @@ impl ReadMeter {
         self.end_frame();
     }
 
-    /// Records that a frame is complete. Pings count for the next message, so that they cannot come without end.
+    /// Records that a frame is complete. Pings count toward the next message, which bounds how many a client can send.
     pub(crate) fn end_frame(&self) {
         self.is_mid_frame.store(false, Ordering::Relaxed);
     }
@@ -69,7 +69,7 @@ impl ReadMeter {
         self.is_mid_frame.load(Ordering::Relaxed)
     }
 
-    /// Whether a message has grown above its limit.
+    /// Returns whether the current message has reached the limit.
     pub(crate) fn is_over_limit(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) >= self.limit.load(Ordering::Relaxed)
     }

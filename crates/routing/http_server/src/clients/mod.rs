@@ -1,14 +1,12 @@
-//! HTTP for chat clients, which are mostly web pages: XMPP over WebSocket (RFC 7395) and BOSH (XEP-0206), and the
-//! addresses of both (XEP-0156).
+//! HTTP endpoints for XMPP clients, mostly browsers: WebSocket (RFC 7395), BOSH (XEP-0206) and endpoint discovery
+//! (XEP-0156).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | connections: limits, TLS, clients behind proxies | `listener` |
-//! | web pages that may connect | `origins` |
-//! | WebSocket | `websocket`, `websocket_transport`, `metered_io` |
-//! | BOSH requests; their sessions are in `crate::bosh` | `bosh_requests`, `bosh_memory` |
-//! | `/.well-known/host-meta` | `host_meta` |
-//! | the file for providers.xmpp.net | `provider_file` |
+//! - `listener`: connection limits, TLS and proxy support
+//! - `origins`: origin checks and CORS
+//! - `websocket`, `websocket_transport`, `metered_io`: WebSocket
+//! - `bosh_requests`, `bosh_memory`: the HTTP side of BOSH, whose sessions are in `crate::bosh`
+//! - `host_meta`: `/.well-known/host-meta`
+//! - `provider_file`: metadata for providers.xmpp.net
 
 mod bosh_memory;
 mod bosh_requests;
@@ -46,26 +44,26 @@ pub use listener::{ClientListener, serve_clients};
 pub(crate) use provider_file::is_valid_details;
 pub use provider_file::{ProviderFileError, ProviderFiles, provider_file_route, unknown_details};
 
-/// Paths for WebSocket: those of Openfire and ejabberd, and that of Prosody.
+/// WebSocket paths, covering the defaults of Openfire, ejabberd and Prosody.
 const WEBSOCKET_PATHS: [&str; 4] = ["/ws", "/ws/", "/xmpp-websocket", "/xmpp-websocket/"];
-/// Paths for BOSH: those of Openfire and Prosody, and that of ejabberd.
+/// BOSH paths, covering the defaults of Openfire, Prosody and ejabberd.
 const BOSH_PATHS: [&str; 4] = ["/http-bind", "/http-bind/", "/bosh", "/bosh/"];
 
-/// Everything that serves chat clients over HTTP.
+/// Shared state and routes for the client HTTP listener.
 #[derive(Clone)]
 pub struct ClientPages {
-    /// Client streams.
+    /// The c2s server that runs the XMPP streams.
     pub clients: Arc<c2s::Server>,
-    /// BOSH sessions.
+    /// This node's BOSH session registry.
     pub bosh: Arc<Bosh>,
-    /// Live settings.
+    /// Settings, which may change while the listener runs.
     pub settings: Arc<ArcSwap<HttpSettings>>,
-    /// Ports that `/.well-known/host-meta.json` names.
+    /// Ports advertised in `/.well-known/host-meta.json`.
     pub direct_tls: DirectTlsPorts,
-    /// Everything else at the same address, such as uploaded files. Its handlers find the client as those of
-    /// [`serve`](crate::serve()) do.
+    /// Additional routes on the same listener, such as uploads. Their handlers obtain the client's IP address as
+    /// described for [`serve`](crate::serve()).
     pub others: Router,
-    /// Pages for browsers at all other addresses, with one for unknown addresses. Programs get a short text there.
+    /// Fallback routes for browsers, including the 404 page. Other clients receive a short plain-text 404 instead.
     pub for_browsers: Router,
 }
 
@@ -88,14 +86,14 @@ impl ClientPages {
             .merge(others)
     }
 
-    /// Whether the web page that sends this request may connect a chat client.
+    /// Returns whether the request's origin may open XMPP connections.
     fn may_connect(&self, headers: &HeaderMap) -> bool {
         let settings = self.settings.load();
         origins::is_allowed(headers, &settings.origins)
             || origins::is_own(headers, &settings.public_url, |domain| self.clients.serves(domain))
     }
 
-    /// The addresses for a request, or an error that says what to do.
+    /// Returns the endpoint URLs for a request, or an error that explains how to configure them.
     fn host_meta(
         &self,
         client: HttpClient,
@@ -105,8 +103,8 @@ impl ClientPages {
         let found = HostMeta::find(uri, headers, client.is_tls, &self.settings.load(), |domain| {
             self.clients.serves(domain)
         });
-        let text = "This server does not serve the host of this address. If it is behind a proxy, tell it its \
-                    public address: hearth property set http.public_url https://...\n";
+        let text = "This server does not serve the requested host. If it is behind a proxy, set its public URL: hearth \
+             property set http.public_url https://...\n";
         found.ok_or((StatusCode::NOT_FOUND, text))
     }
 }
@@ -139,18 +137,18 @@ async fn host_meta_json(
     }
 }
 
-/// A document that every web page may read (XEP-0156 §5).
+/// Builds a response that any origin may read (XEP-0156 §5).
 fn document(content_type: &'static str, text: String) -> Response {
     let headers = [(CONTENT_TYPE, content_type), (ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
     (headers, text).into_response()
 }
 
-/// Passes only requests of browsers on. They accept HTML.
+/// Middleware that lets through only browser requests, identified by `Accept: text/html`.
 async fn refuse_programs(request: Request, next: Next) -> Response {
     let accepted = request.headers().get(ACCEPT).and_then(|types| types.to_str().ok());
     if accepted.is_some_and(|types| types.contains("text/html")) {
         return next.run(request).await;
     }
-    let text = "There is no page here. Chat programs connect to /ws (WebSocket) or /http-bind (BOSH).\n";
+    let text = "Not found. XMPP clients connect to /ws (WebSocket) or /http-bind (BOSH).\n";
     (StatusCode::NOT_FOUND, text).into_response()
 }

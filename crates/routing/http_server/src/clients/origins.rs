@@ -1,4 +1,4 @@
-//! Web pages that may connect (RFC 6454), and the headers that tell browsers so (Fetch standard, CORS).
+//! Origin checks (RFC 6454) and CORS headers for browser clients.
 
 use std::net::IpAddr;
 
@@ -16,16 +16,16 @@ use axum::{
 
 use super::host_meta;
 
-/// Time in seconds for which browsers remember the answer.
+/// Number of seconds for which browsers may cache a preflight response.
 const MAX_AGE: &str = "86400";
-/// Longest host name with a port, in bytes.
+/// Maximum length of a hostname and port.
 const AUTHORITY_BYTES_MAX: usize = 253 + ":65535".len();
 
-/// Returns whether a request may connect a chat client. `allowed` are origins such as `https://chat.example.org`; if it
-/// is empty, every page may.
+/// Returns whether the request's origin is in `allowed`, a list of origins such as `https://chat.example.org`.
+/// Non-browser clients send no origin and are always accepted.
 ///
-/// That is harmless, as with other servers: a browser adds nothing to these requests that would prove who its user is.
-/// So a page can do no more than a program on any machine. Requests of other programs than browsers have no origin.
+/// An empty list allows every origin, as other XMPP servers do. This is safe because the requests carry no ambient
+/// credentials, so a web page can do no more than any other client.
 pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
     let Some(origin) = headers.get(ORIGIN) else { return true };
     allowed.is_empty()
@@ -34,8 +34,10 @@ pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
             .any(|allowed| origin.as_bytes().eq_ignore_ascii_case(allowed.as_bytes()))
 }
 
-/// Returns whether the page is one of this server, as the chat page is. `is_served` knows its domains. Any other name
-/// could point here without the operator's knowledge (DNS rebinding), so its pages do not count.
+/// Returns whether the request comes from one of this server's own pages, such as the web client.
+///
+/// `is_served` identifies the server's domains. Other names are not trusted, because they could resolve to this server
+/// without the operator's knowledge (DNS rebinding).
 pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&str) -> bool) -> bool {
     let Some(origin) = text(headers, &ORIGIN) else {
         return false;
@@ -52,37 +54,38 @@ pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&
         || host_meta::domain_of(&authority).is_some_and(|domain| is_served(&domain))
 }
 
-/// Returns the origin of the page if the request goes to that origin, too. The browser then reaches this server there,
-/// whatever tunnel or proxy is between them.
+/// Returns the origin of a same-origin request. The browser is known to reach this server at that origin, regardless of
+/// any tunnels or proxies.
 ///
-/// Other programs than browsers can claim any origin. So use it only in answers to the same client.
+/// Non-browser clients can claim any origin, so use the result only in responses to the same client.
 pub(super) fn same_origin(headers: &HeaderMap) -> Option<Box<str>> {
     shared_authority(headers).and(text(headers, &ORIGIN)).map(Box::from)
 }
 
-/// Host and port of the page, if they are those of the request, too.
+/// Returns the hostname and port from the `Origin` header if they match the `Host` header.
 fn shared_authority(headers: &HeaderMap) -> Option<Authority> {
     let (scheme, page) = text(headers, &ORIGIN)?.split_once("://")?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
     let is_valid =
         ["http", "https"].contains(&scheme) && page.len() <= AUTHORITY_BYTES_MAX && page.bytes().all(is_plain);
-    page.parse()
-        .ok()
-        .filter(|_| is_valid && text(headers, &HOST) == Some(page))
+    if !is_valid || text(headers, &HOST) != Some(page) {
+    return None;
+    }
+    page.parse().ok()
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Response to a page that may not connect.
+/// Builds the 403 response for a disallowed origin.
 pub(super) fn refusal() -> Response {
-    let text = "Web pages of this site may not connect here. To allow them, run on the server: hearth property set \
-                http.origins <origins>\n";
+    let text = "Connections from this origin are not allowed. To allow them, run on the server: hearth property set \
+         http.origins <origins>\n";
     (StatusCode::FORBIDDEN, text).into_response()
 }
 
-/// Headers that let an allowed page read the response. Never with credentials.
+/// Returns the CORS headers that let an allowed origin read the response. Credentials are never allowed.
 pub(super) fn response_headers(request: &HeaderMap, allowed: &[String], methods: &'static str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let origin = match request.get(ORIGIN) {
@@ -168,7 +171,7 @@ mod tests {
             (PUBLIC, "backend:7070", PUBLIC, true),
             ("https://example.org", "example.org:7443", "", false),
             ("https://evil.example", "example.org", "", false),
-            // The name points to this server, but is not one of its domains.
+            // DNS rebinding: the name resolves to this server but is not one of its domains.
             ("https://evil.example", "evil.example", "", false),
             ("https://evil.example", "evil.example", PUBLIC, false),
             ("null", "null", "", false),

@@ -1,4 +1,4 @@
-//! `/.well-known/xmpp-provider-v2.json`: facts about a host for the list at providers.xmpp.net.
+//! Serves `/.well-known/xmpp-provider-v2.json`, which describes a virtual host for the directory at providers.xmpp.net.
 
 use std::sync::Arc;
 
@@ -17,22 +17,22 @@ use super::{
 };
 use crate::BoxFuture;
 
-/// Source of the provider files.
+/// Generates provider files.
 pub trait ProviderFiles: Send + Sync {
-    /// The file of the host with this domain.
+    /// Returns the provider file for the virtual host `domain`.
     fn of<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>>;
 }
 
-/// Reason why there is no provider file.
+/// An error generating a provider file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProviderFileError {
     /// The domain is not served here.
     NoHost,
-    /// The database does not answer.
+    /// The database is unavailable.
     Unavailable,
 }
 
-/// The route of the file. The `Host` header of a request selects the host.
+/// Builds the provider file route. The request's `Host` header selects the virtual host.
 pub fn provider_file_route(files: Arc<dyn ProviderFiles>) -> Router {
     let router = Router::new().route("/.well-known/xmpp-provider-v2.json", get(provider_file));
     router.with_state(files)
@@ -43,17 +43,17 @@ async fn provider_file(State(files): State<Arc<dyn ProviderFiles>>, uri: Uri, he
     match files.of(&domain.unwrap_or_default()).await {
         Ok(file) => document("application/json", file.to_string()),
         Err(ProviderFileError::NoHost) => {
-            let text = "This server does not serve the host of this address. A proxy must pass the header Host on.\n";
+            let text = "This server does not serve the requested host. Proxies must forward the Host header.\n";
             (StatusCode::NOT_FOUND, text).into_response()
         }
         Err(ProviderFileError::Unavailable) => {
-            let text = "The database does not answer. Try again later.\n";
+            let text = "The database is unavailable. Try again later.\n";
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
         }
     }
 }
 
-/// Whether the text is empty, or a JSON object whose known entries have the right types.
+/// Returns whether `text` is empty, or is a JSON object whose known fields have the expected types.
 pub(crate) fn is_valid_details(text: &str) -> bool {
     let Ok(details) = serde_json::from_str::<Map<String, Value>>(text) else {
         return text.is_empty();
@@ -64,7 +64,7 @@ pub(crate) fn is_valid_details(text: &str) -> bool {
     text.len() <= 8000 && entries.all(|(key, value)| unknown.get(key).is_none_or(|example| has_type(value, example)))
 }
 
-/// The operator's entries, with the values that promise nothing.
+/// Returns the operator-supplied fields, set to neutral defaults that make no claims about the service.
 #[must_use]
 pub fn unknown_details() -> Value {
     json!({

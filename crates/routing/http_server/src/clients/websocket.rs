@@ -26,12 +26,12 @@ use super::{
     websocket_transport::WebSocketTransport,
 };
 
-/// Subprotocol of XMPP (RFC 7395 §3.1).
+/// The WebSocket subprotocol name (RFC 7395 §3.1).
 const SUBPROTOCOL: &str = "xmpp";
-/// Size of the buffers of one WebSocket in bytes. An idle one keeps them.
+/// Size of each WebSocket's read and write buffers, which stay allocated while it is idle.
 const BUFFER_BYTES: usize = 4096;
 
-/// Accepts the WebSocket of a chat client. From then on, its stream is one like those on TCP.
+/// Upgrades the request to a WebSocket and hands it to the c2s server, which treats it like any other stream.
 pub(super) async fn connect(
     State(pages): State<ClientPages>,
     Extension(client): Extension<HttpClient>,
@@ -45,24 +45,27 @@ pub(super) async fn connect(
     }
     let upgrade = upgrade.protocols([SUBPROTOCOL]);
     if upgrade.selected_protocol().is_none() {
-        let text = "Offer the WebSocket subprotocol xmpp (RFC 7395 section 3.1).\n";
+        let text = "The xmpp WebSocket subprotocol is required (RFC 7395 section 3.1).\n";
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
+
     let Some(Owned { mut permit, tls }) = socket.take() else {
         return not_a_websocket();
     };
-    // Behind a proxy, the limits are those of the client.
+    // Behind a proxy, charge the connection to the client's IP address.
     if client.is_forwarded() && permit.set_client(client.address.ip()).is_err() {
-        let text = "There are too many connections from your address.\n";
-        // The connection has no permit any more.
+        let text = "Too many connections from your IP address.\n";
+        // Close the connection, since it no longer holds a permit.
         return (StatusCode::TOO_MANY_REQUESTS, [(CONNECTION, "close")], text).into_response();
     }
+
     let peer = Peer {
         address: client.address,
         encryption: match tls {
             Some(mut tls) => {
-                // Web pages know nothing of the channel. COMPAT(stanza, 12.22): it takes a mechanism with channel
-                // binding if there is one, and fails.
+                // Browser scripts have no access to channel binding data.
+                // COMPAT(stanza, 12.22): the client selects a channel binding mechanism whenever one is offered, and
+                // then fails.
                 tls.bindings = ChannelBindings::default();
                 Encryption::Tls(Box::new(tls))
             }
@@ -86,9 +89,9 @@ pub(super) async fn connect(
         .on_upgrade(serve)
 }
 
-/// RFC 6455 §4.2.2.
+/// Builds the response to a request that is not a valid WebSocket handshake (RFC 6455 §4.2.2).
 fn not_a_websocket() -> Response {
     let headers = [(UPGRADE, "websocket"), (SEC_WEBSOCKET_VERSION, "13")];
-    let text = "This address is for chat programs (XMPP over WebSocket).\n";
+    let text = "This endpoint is for XMPP clients (WebSocket).\n";
     (StatusCode::UPGRADE_REQUIRED, headers, text).into_response()
 }

@@ -1,4 +1,4 @@
-//! A WebSocket (RFC 6455) as a transport of text messages.
+//! Adapts a WebSocket (RFC 6455) to the `MessageTransport` trait.
 
 use std::{
     collections::VecDeque,
@@ -16,22 +16,22 @@ use tokio_tungstenite::tungstenite::error::{Error as WebSocketError, ProtocolErr
 
 use super::metered_io::ReadMeter;
 
-/// Time for a client to read why its connection is closed. With unread data, closing it earlier would discard the
-/// reason.
+/// Time given to the client to read the close frame. Closing a socket that has unread data any earlier would discard
+/// the frame.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// A WebSocket with a client.
+/// The server side of a client's WebSocket.
 pub(super) struct WebSocketTransport {
-    /// `None` after an error of the client, or once the client has closed it.
+    /// `None` after a client error, or once the client has closed the connection.
     socket: Option<WebSocket>,
     meter: Arc<ReadMeter>,
     output: VecDeque<Vec<u8>>,
-    /// Bytes in `output`, and those that the socket has not accepted yet.
+    /// Bytes queued in `output` or not yet flushed to the socket.
     pending: usize,
-    /// Whether the socket may not have accepted the answer to a ping yet.
+    /// Whether a pong may still be waiting to be flushed.
     has_pong: bool,
     has_sent_close: bool,
-    /// Whether a message was too large. Nothing more is read, but the stream can still send its error.
+    /// Set after an oversized message. Reading stops, but the stream can still send its error.
     is_overrun: bool,
 }
 
@@ -48,7 +48,7 @@ impl WebSocketTransport {
         }
     }
 
-    /// Closes the WebSocket because of an error of the client.
+    /// Closes the WebSocket in response to a client error.
     fn fail(&mut self, code: CloseCode, reason: &'static str) -> io::Error {
         if let Some(socket) = self.socket.take() {
             tokio::spawn(close_with_reason(socket, close_frame(code, reason)));
@@ -56,7 +56,7 @@ impl WebSocketTransport {
         io::Error::new(io::ErrorKind::InvalidData, reason)
     }
 
-    /// Error for a message that cannot be read.
+    /// Handles a failed read and converts the error.
     fn on_invalid(&mut self, error: axum::Error) -> io::Error {
         if self.meter.is_over_limit() {
             return self.overrun();
@@ -64,19 +64,19 @@ impl WebSocketTransport {
         match error.into_inner().downcast_ref::<WebSocketError>() {
             Some(WebSocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake)) => self.lose(),
             Some(WebSocketError::Capacity(_)) => self.overrun(),
-            Some(WebSocketError::Utf8(_)) => self.fail(close_code::INVALID, "the text is not UTF-8"),
+            Some(WebSocketError::Utf8(_)) => self.fail(close_code::INVALID, "invalid UTF-8 in text message"),
             Some(WebSocketError::Protocol(_)) => self.fail(close_code::PROTOCOL, "invalid WebSocket frame"),
             _ => self.lose(),
         }
     }
 
-    /// The client has sent too large a message.
+    /// Stops reading after an oversized message.
     fn overrun(&mut self) -> io::Error {
         self.is_overrun = true;
         io::ErrorKind::FileTooLarge.into()
     }
 
-    /// The client is gone without a word.
+    /// Drops the socket after the client has disconnected without a closing handshake.
     fn lose(&mut self) -> io::Error {
         self.socket = None;
         io::ErrorKind::ConnectionReset.into()
@@ -94,7 +94,7 @@ async fn close_with_reason(mut socket: WebSocket, reason: Message) {
             tokio::time::sleep(LINGER).await;
         }
     };
-    // An error means that the client is gone already.
+    // A failure means that the client is already gone.
     let _ = tokio::time::timeout(LINGER * 2, closing).await;
 }
 
@@ -108,7 +108,7 @@ impl MessageTransport for WebSocketTransport {
             let (Some(socket), false) = (&mut self.socket, self.is_overrun) else {
                 return Poll::Ready(Ok(None));
             };
-            // Otherwise the answers to a client that does not read would fill the memory.
+            // Flush before reading on, or a client that pings without reading could exhaust memory with queued pongs.
             if self.has_pong {
                 ready!(socket.poll_flush_unpin(cx)).map_err(io::Error::other)?;
                 self.has_pong = false;
@@ -122,13 +122,13 @@ impl MessageTransport for WebSocketTransport {
                 Some(Ok(Message::Binary(_))) => {
                     return Poll::Ready(Err(self.fail(close_code::UNSUPPORTED, "only text messages are allowed")));
                 }
-                // The WebSocket itself answers pings.
+                // The WebSocket library replies to pings automatically.
                 Some(Ok(frame @ (Message::Ping(_) | Message::Pong(_)))) => {
                     self.has_pong = matches!(frame, Message::Ping(_));
                     self.meter.end_frame();
                 }
                 Some(Ok(Message::Close(_))) => {
-                    // Sends the answer, if the socket accepts it at once.
+                    // Send the close reply if that is possible without blocking.
                     let _ = socket.poll_flush_unpin(cx);
                     self.socket = None;
                 }
@@ -188,7 +188,7 @@ impl MessageTransport for WebSocketTransport {
             self.has_sent_close = true;
         }
         ready!(socket.poll_flush_unpin(cx)).map_err(io::Error::other)?;
-        // RFC 6455 §7.1.1: the client answers before the connection is closed.
+        // RFC 6455 §7.1.1: wait for the client's close frame before closing the TCP connection.
         while let Some(Ok(_)) = ready!(socket.poll_next_unpin(cx)) {}
         Poll::Ready(Ok(()))
     }

@@ -1,4 +1,4 @@
-//! Sends files.
+//! File downloads, with support for conditional and range requests.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -22,12 +22,12 @@ use uploads::StoredFile;
 
 use super::{FilePages, media_type, range::Part, text, unavailable};
 
-/// Longest time in a cache, in seconds: a year.
+/// Upper bound for `max-age` (one year).
 const CACHE_SECS_MAX: u64 = 31_536_000;
-/// Timeout for a download that waits for others of its address.
+/// Maximum time a download waits for a permit.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Handler for `GET` and `HEAD`.
+/// Handles `GET` and `HEAD`.
 pub(super) async fn send(
     State(pages): State<FilePages>,
     Path((id, name)): Path<(String, String)>,
@@ -38,13 +38,14 @@ pub(super) async fn send(
     let file = match pages.files.find(&id).await {
         Ok(file) => file.filter(|file| file.name == name),
         Err(error) => {
-            tracing::error!(target: "files", %error, "could not find a file");
+            tracing::error!(target: "files", %error, "failed to look up file");
             return unavailable();
         }
     };
     let Some(file) = file else {
-        return (StatusCode::NOT_FOUND, "There is no such file. It may have expired.\n").into_response();
+        return (StatusCode::NOT_FOUND, "File not found. It may have expired.\n").into_response();
     };
+
     let tag = format!("\"{}\"", file.id);
     let cache = format!(
         "public, max-age={}, immutable",
@@ -54,9 +55,9 @@ pub(super) async fn send(
     if is_cached(text(&headers, &IF_NONE_MATCH), &tag) {
         return (StatusCode::NOT_MODIFIED, caching).into_response();
     }
-    // RFC 9110 §13.1.5: without the same tag, the client needs the whole file.
+    // RFC 9110 §13.1.5: send the whole file if `If-Range` does not match the ETag.
     let is_same = !headers.contains_key(IF_RANGE) || text(&headers, &IF_RANGE) == tag;
-    // §14.2: only GET has ranges.
+    // §14.2: ranges apply only to GET.
     let part = if is_same && method == Method::GET {
         Part::parse(text(&headers, &RANGE), file.bytes)
     } else {
@@ -73,21 +74,23 @@ pub(super) async fn send(
     let length = [(CONTENT_LENGTH, (bytes.end - bytes.start).to_string())];
     let range = (status == StatusCode::PARTIAL_CONTENT)
         .then(|| format!("bytes {}-{}/{}", bytes.start, bytes.end - 1, file.bytes));
+
     let content = if method == Method::HEAD {
         Body::empty()
     } else {
         let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.take(client_network(client), 1)).await else {
-            let text = "Your address has too many downloads at the same time. Try again later.\n";
+            let text = "Too many concurrent downloads from your IP address. Try again later.\n";
             return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
         };
         match pages.files.read(&file, bytes).await {
             Ok(content) => with_permit(Body::from_stream(content), permit),
             Err(error) => {
-                tracing::error!(target: "files", %error, "could not read a file");
+                tracing::error!(target: "files", %error, "failed to read file");
                 return unavailable();
             }
         }
     };
+
     let mut response = (status, caching, length, description(&file), content).into_response();
     if let Some(range) = range.and_then(|range| HeaderValue::from_str(&range).ok()) {
         response.headers_mut().insert(CONTENT_RANGE, range);
@@ -95,20 +98,20 @@ pub(super) async fn send(
     response
 }
 
-/// Keeps the permit until the body is sent, or its connection ends.
+/// Holds `permit` until the body has been sent or the connection closes.
 fn with_permit(body: Body, permit: Permit<IpAddr>) -> Body {
     Body::from_stream(body.into_data_stream().inspect(move |_| {
         let _kept = &permit;
     }))
 }
 
-/// Whether the client has the file already (RFC 9110 §13.1.2).
+/// Returns whether an `If-None-Match` header matches the file's ETag (RFC 9110 §13.1.2).
 fn is_cached(tags: &str, tag: &str) -> bool {
     let mut tags = tags.split(',').map(str::trim);
     tags.any(|known| known == "*" || known.trim_start_matches("W/") == tag)
 }
 
-/// Type and name of a file.
+/// Returns the headers that describe a file's type and name.
 fn description(file: &StoredFile) -> [(HeaderName, String); 3] {
     let kind = if media_type::is_shown(&file.media_type) {
         "inline"

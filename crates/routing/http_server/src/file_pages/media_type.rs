@@ -1,7 +1,8 @@
-//! Media types of files, and whether browsers may show them. A page or a script of a user must not run at this server's
-//! address.
+//! Decides which media types browsers may display inline.
+//!
+//! Uploaded pages and scripts must never run under this server's origin.
 
-/// Types of pictures that browsers show. SVG is not one of them, because it can contain scripts.
+/// Image types that are safe to display inline. SVG is excluded because it can contain scripts.
 const PICTURES: [&str; 6] = [
     "image/png",
     "image/jpeg",
@@ -11,17 +12,17 @@ const PICTURES: [&str; 6] = [
     "image/heic",
 ];
 
-/// Parts of the names of types that browsers run, besides all kinds of XML. Old names of JavaScript are among them
-/// (WHATWG MIME Sniffing §4.6).
+/// Substrings that identify active content other than XML, including legacy JavaScript types (WHATWG MIME Sniffing
+/// §4.6).
 const ACTIVE: [&str; 6] = ["html", "javascript", "ecmascript", "jscript", "livescript", "css"];
 
-/// Whether a browser may show the file instead of saving it.
+/// Returns whether a browser may display the file rather than download it.
 pub(super) fn is_shown(media_type: &str) -> bool {
     let is_media = ["audio/", "video/"].iter().any(|start| media_type.starts_with(start));
     PICTURES.contains(&media_type) || (is_media && !is_active(media_type))
 }
 
-/// The type for the `Content-Type` header.
+/// Returns the `Content-Type` to send, replacing active content types with `application/octet-stream`.
 pub(super) fn announced(media_type: &str) -> &str {
     if is_active(media_type) {
         "application/octet-stream"

@@ -1,12 +1,7 @@
-//! Uploaded files (XEP-0363): `PUT` for whoever has a signed address, `GET` and `HEAD` for everybody who knows the
-//! address of a file. Limits and stores are in `uploads`.
+//! HTTP endpoints for file uploads (XEP-0363).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | routes, uploads | here |
-//! | downloads | `download` |
-//! | parts of a file (RFC 9110 §14) | `range` |
-//! | types that browsers may show | `media_type` |
+//! `PUT` requires a signed URL, while `GET` and `HEAD` are open to anyone who knows a file's URL. Quotas and file
+//! stores are in the `uploads` crate.
 
 mod download;
 mod media_type;
@@ -39,27 +34,29 @@ struct FilePages {
     files: Files,
     /// Uploads in progress.
     uploads: TaskTracker,
-    /// Permits for downloads, by the client's address.
+    /// Download permits by client IP address.
     downloads: Budget<IpAddr>,
 }
 
-/// Maximum number of downloads for one address at the same time. Further ones wait. Each download has buffers, and an
-/// open file or a connection to S3, for as long as its client does not read.
+/// Maximum number of concurrent downloads per IP address. Further downloads wait.
+///
+/// Each download holds buffers and an open file or S3 connection until the client has finished reading.
 const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
 
 pub(crate) const DOWNLOADS: Limit = Limit {
     name: "files_downloads",
-    subject: "Downloads at the same time",
+    subject: "Concurrent downloads",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Fixed(DOWNLOADS_OF_ADDRESS_MAX))],
-    excess: "The download waits, and is refused if that takes long.",
+    excess: "The download waits, and is rejected if it times out.",
 };
 
-/// Methods of these pages.
 const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
 
-/// Headers of all responses. What a user has uploaded must not do anything in the name of this server: no script runs.
-/// Web clients of other sites may upload and read; there are no cookies here.
+/// Headers added to every response.
+///
+/// The content security policy stops uploaded files from running scripts under this server's origin. Cross-origin
+/// uploads and downloads are allowed because these endpoints use no cookies.
 const HEADERS: [(HeaderName, &str); 4] = [
     (
         CONTENT_SECURITY_POLICY,
@@ -71,8 +68,10 @@ const HEADERS: [(HeaderName, &str); 4] = [
     (ACCESS_CONTROL_EXPOSE_HEADERS, "Content-Range, ETag"),
 ];
 
-/// Builds the router for the files of all hosts. An upload is a task of `uploads`, because what a client has sent must
-/// be deleted if the client disconnects. Wait for these tasks before the database closes.
+/// Builds the file router for all virtual hosts.
+///
+/// Each upload runs as a task in `uploads`, so that partial data is cleaned up even if the client disconnects. Wait for
+/// those tasks before closing the database.
 pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
     let pages = FilePages {
         files,
@@ -93,7 +92,7 @@ async fn add_headers(mut response: Response) -> Response {
     response
 }
 
-/// Tells a web client what it may do (CORS preflight).
+/// Handles CORS preflight requests.
 async fn preflight() -> Response {
     let headers = [
         (ALLOW, METHODS),
@@ -136,7 +135,7 @@ async fn receive(
     }
 }
 
-/// The signed permission in the query of an address. It has no characters that are encoded.
+/// Extracts the signed permission from a query string. It never contains characters that need percent-decoding.
 fn permission(query: &str) -> &str {
     let mut fields = query.split('&');
     fields
@@ -148,7 +147,7 @@ fn length(headers: &HeaderMap) -> Option<u64> {
     text(headers, &CONTENT_LENGTH).parse().ok()
 }
 
-/// Value of a header; empty if it is missing or not readable.
+/// Returns a header's value, or an empty string if it is missing or not valid text.
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     let value = headers.get(name).and_then(|value| value.to_str().ok());
     value.unwrap_or_default()
@@ -168,19 +167,19 @@ fn refusal(error: &UploadError) -> Response {
         }
         UploadError::Interrupted => StatusCode::REQUEST_TIMEOUT,
         UploadError::NoKey | UploadError::Store(_) | UploadError::Storage(_) => {
-            tracing::error!(target: "files", %error, "could not store an uploaded file");
+            tracing::error!(target: "files", %error, "failed to store uploaded file");
             return unavailable();
         }
     };
     (status, plain(error)).into_response()
 }
 
-/// The store or the database fails. Details are in the log.
+/// Builds the response for a file store or database failure. The details are only logged.
 fn unavailable() -> Response {
-    let text = "This server cannot read or store files now. Try again later.\n";
+    let text = "File storage is temporarily unavailable. Try again later.\n";
     (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
 fn plain(error: &UploadError) -> String {
-    format!("Not stored: {error}.\n")
+    format!("Upload failed: {error}.\n")
 }

@@ -2,20 +2,20 @@
 
 use std::ops::Range;
 
-/// Part of a file that a request asks for.
+/// The portion of a file selected by a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Part {
     /// The whole file.
     All,
-    /// These bytes. Not empty, and within the file.
+    /// A nonempty range within the file.
     Bytes(Range<u64>),
-    /// The file has no such bytes.
+    /// The range lies outside the file.
     Outside,
 }
 
 impl Part {
-    /// Parses the value of the header for a file of this size. Several ranges, other units and wrong texts are ignored,
-    /// as §14.2 allows.
+    /// Parses a `Range` value for a file of `size` bytes. Multiple ranges, other units and malformed values are
+    /// ignored, as §14.2 permits.
     pub(super) fn parse(header: &str, size: u64) -> Self {
         let (first, last) = match header.strip_prefix("bytes=").and_then(|range| range.split_once('-')) {
             Some((first, last)) => (first.trim(), last.trim()),
@@ -25,7 +25,7 @@ impl Part {
         if !is_number(first) || !is_number(last) || (first.is_empty() && last.is_empty()) {
             return Self::All;
         }
-        // A number that is too large is after the end.
+        // Treat a number that overflows as being past the end of the file.
         let [from, to] = [first, last].map(|text| text.parse().unwrap_or(u64::MAX));
         let range = match (first.is_empty(), last.is_empty()) {
             // The last `to` bytes.

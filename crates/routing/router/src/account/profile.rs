@@ -1,4 +1,4 @@
-//! Data of an account that routing needs: its roster, its block list, and its user's choice of messages to archive.
+//! The per-account data that routing needs: roster, blocklist and archive preferences.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -11,7 +11,7 @@ use storage::{ArchivePreferences, PushService, RosterItem, Storage, StorageError
 
 use super::Account;
 
-/// Roster, block list, archive preferences and push registrations, loaded with the account's first session or stanza.
+/// An account's roster, blocklist, archive preferences and push registrations, loaded on its first session or stanza.
 #[derive(Debug)]
 pub struct Profile {
     pub(super) contacts: ArcSwap<Contacts>,
@@ -21,21 +21,21 @@ pub struct Profile {
     pub(super) push: ArcSwap<Vec<Arc<PushService>>>,
 }
 
-/// The roster: contacts, and subscription requests from strangers.
+/// An account's roster, including pending subscription requests from strangers.
 #[derive(Debug, Default, Clone)]
 pub struct Contacts {
     pub(super) items: HashMap<Jid, Arc<RosterItem>>,
-    /// Version of the roster in the database, or an earlier one; 0 if unknown.
+    /// Lower bound on the roster version in the database, or 0 if unknown.
     pub(super) version: i64,
-    /// Whether the database has further items, whose addresses the present rules refuse or change.
+    /// Whether stored items were omitted because the current JID rules reject their JIDs or normalize them differently.
     has_others: bool,
 }
 
-/// The block list (XEP-0191).
+/// An account's blocklist (XEP-0191).
 #[derive(Debug, Default, Clone)]
 pub struct Blocked {
     pub(super) jids: HashSet<Jid>,
-    /// Stored addresses that the present rules refuse. Nobody has such an address, but users can remove it.
+    /// Stored entries that are no longer valid JIDs. They match no sender, but are kept so that users can remove them.
     pub(super) invalid: BTreeSet<String>,
 }
 
@@ -86,7 +86,7 @@ impl Profile {
         }
     }
 
-    /// Whether both profiles have the same roster items and block list.
+    /// Returns whether both profiles have the same roster items and blocklist.
     pub(super) fn has_same_lists(&self, other: &Self) -> bool {
         self.contacts().items == other.contacts().items && self.blocked().jids == other.blocked().jids
     }
@@ -96,41 +96,41 @@ impl Profile {
         self
     }
 
-    /// The user's policy for the messages of strangers; `None` if that of the host applies.
+    /// Returns the user's policy for messages from strangers, or `None` if the host's policy applies.
     pub fn strangers(&self) -> Option<StrangerPolicy> {
         self.strangers.load().as_deref().copied()
     }
 
-    /// Replaces the push registrations. Returns whether they have changed.
+    /// Replaces the push registrations and returns whether they changed.
     pub(crate) fn set_push(&self, registrations: Vec<PushService>) -> bool {
         let now = Arc::new(registrations.into_iter().map(Arc::new).collect());
         self.push.swap(Arc::clone(&now)) != now
     }
 
-    /// The push registrations of the account's devices (XEP-0357).
+    /// Returns the push registrations of the account's devices (XEP-0357).
     #[must_use]
     pub fn push(&self) -> Guard<Arc<Vec<Arc<PushService>>>> {
         self.push.load()
     }
 
-    /// Number of contacts, blocked addresses and push registrations.
+    /// Returns the total number of contacts, blocked JIDs and push registrations.
     pub(crate) fn entries(&self) -> usize {
         self.contacts().items.len() + self.blocked().jids.len() + self.push().len()
     }
 
-    /// The current roster.
+    /// Returns a snapshot of the roster.
     #[must_use]
     pub fn contacts(&self) -> Guard<Arc<Contacts>> {
         self.contacts.load()
     }
 
-    /// The current block list.
+    /// Returns a snapshot of the blocklist.
     #[must_use]
     pub fn blocked(&self) -> Guard<Arc<Blocked>> {
         self.blocked.load()
     }
 
-    /// The messages that the user wants in the archive; `None` if there is no own choice.
+    /// Returns the user's archive preferences, or `None` if the user has not set any.
     #[must_use]
     pub fn archive(&self) -> Guard<Option<Arc<ArchivePreferences>>> {
         self.archive.load()
@@ -138,36 +138,36 @@ impl Profile {
 }
 
 impl Contacts {
-    /// The item of a bare JID.
+    /// Returns the roster item for a bare JID.
     #[must_use]
     pub fn get(&self, bare: &str) -> Option<&Arc<RosterItem>> {
         self.items.get(bare)
     }
 
-    /// Version of the roster, or an earlier one. A client that gets all changes since this version misses none.
+    /// Returns a lower bound on the roster version, so a client that requests the changes since then misses none.
     #[must_use]
     pub fn version(&self) -> i64 {
         self.version
     }
 
-    /// Whether the database has no further items. Some old ones cannot be kept in memory.
+    /// Returns whether every stored item is in memory. Items that predate the current JID rules may be omitted.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         !self.has_others
     }
 
-    /// All items with their normalised bare JIDs, in no order.
+    /// Iterates over the items and their normalized bare JIDs, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (&Jid, &Arc<RosterItem>)> {
         self.items.iter()
     }
 
-    /// Whether the subscription in the roster lets `bare` see the account's presence.
+    /// Returns whether `bare` is subscribed to the account's presence.
     pub(crate) fn may_see(&self, bare: &str) -> bool {
         self.get(bare)
             .is_some_and(|item| matches!(item.subscription, Subscription::From | Subscription::Both))
     }
 
-    /// Whether the subscription in the roster lets the account see the presence of `bare`.
+    /// Returns whether the account is subscribed to the presence of `bare`.
     pub fn sees(&self, bare: &str) -> bool {
         self.get(bare)
             .is_some_and(|item| matches!(item.subscription, Subscription::To | Subscription::Both))
@@ -186,8 +186,8 @@ impl Blocked {
         blocked
     }
 
-    /// Whether stanzas of this JID are blocked: by its full JID, bare JID, domain with resource, or domain
-    /// (XEP-0191 §5, as XEP-0016 §2.1 matches).
+    /// Returns whether `jid` is blocked by full JID, bare JID, domain and resource, or domain (XEP-0191 §5, using the
+    /// matching rules of XEP-0016 §2.1).
     #[must_use]
     pub fn matches(&self, jid: &Jid) -> bool {
         if self.jids.is_empty() {
@@ -200,13 +200,13 @@ impl Blocked {
             || of_domain().is_some_and(|text| self.jids.contains(text.as_str()))
     }
 
-    /// Whether this address itself is on the list.
+    /// Returns whether the list contains exactly this entry.
     #[must_use]
     pub fn has(&self, address: &str) -> bool {
         self.jids.contains(address) || self.invalid.contains(address)
     }
 
-    /// A copy without these addresses.
+    /// Returns a copy of the list without the given entries.
     pub(super) fn without(&self, addresses: &[String]) -> Self {
         let mut rest = self.clone();
         for address in addresses {
@@ -216,7 +216,7 @@ impl Blocked {
         rest
     }
 
-    /// All addresses, in no order.
+    /// Iterates over all entries, including invalid JIDs, in arbitrary order.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         let jids = self.jids.iter().map(Jid::as_str);
         jids.chain(self.invalid.iter().map(String::as_str))

@@ -16,35 +16,36 @@ use storage::PushService;
 
 use crate::{Account, Session, recent_recipients::RecentRecipients};
 
-/// Rooms of other servers and of components with which an account has registered.
+/// The rooms on remote servers and components that an account is registered with.
 #[derive(Debug, Default)]
 pub struct RegisteredRooms {
-    /// The user's nickname, by the bare JID of the room.
+    /// The user's nickname in each room, keyed by the room's bare JID.
     pub nicks: ArcSwap<HashMap<String, String>>,
-    /// Rooms whose registration form a client on this node waits for.
+    /// Rooms from which a client on this node is awaiting a registration form.
     pub asked: Mutex<RecentRecipients>,
-    /// Hash of the last message for an occupant that has woken devices. Each device in the room gets the message.
+    /// Hash of the last room message that woke devices. Used for deduplication, since the room sends a copy to every
+    /// joined device.
     last_message: AtomicU64,
     hasher: RandomState,
 }
 
 impl RegisteredRooms {
-    /// Replaces all rooms, each with the user's nickname.
+    /// Replaces the registrations with the given `(room, nickname)` pairs.
     pub fn set(&self, rooms: Vec<(String, String)>) {
         self.nicks.store(Arc::new(rooms.into_iter().collect()));
     }
 
-    /// All rooms, each with the user's nickname.
+    /// Returns the registrations as `(room, nickname)` pairs.
     pub(crate) fn list(&self) -> Vec<(String, String)> {
         HashMap::clone(&self.nicks.load()).into_iter().collect()
     }
 
-    /// Whether the account has registered with this bare JID.
+    /// Returns whether the account is registered with the room at this bare JID.
     pub fn contains(&self, room: &str) -> bool {
         self.nicks.load().contains_key(room)
     }
 
-    /// Notes a message for an occupant. Returns false if another device has just got it.
+    /// Records a message from `room`. Returns `false` if it duplicates the one that another device just received.
     pub fn note_message(&self, message: &Stanza, room: &Jid) -> bool {
         let body = message.find("body", ns::CLIENT).map(Child::text);
         let stanza_id = StanzaId::find(message, room).map(|id| id.id);
@@ -56,14 +57,14 @@ impl RegisteredRooms {
 }
 
 impl Account {
-    /// Whether a push registration has this resource. False while the profile is not loaded.
+    /// Returns whether `resource` has a push registration. Always `false` until the profile is loaded.
     #[must_use]
     pub fn has_push(&self, resource: &str) -> bool {
         let profile = self.loaded();
         profile.is_some_and(|profile| profile.push().iter().any(|device| device.resource == resource))
     }
 
-    /// The registrations whose resource is chosen.
+    /// Returns the push registrations whose resource satisfies the predicate.
     pub fn push_devices(&self, is_chosen: impl Fn(&str) -> bool) -> Vec<Arc<PushService>> {
         let Some(profile) = self.loaded() else {
             return Vec::new();
@@ -75,14 +76,14 @@ impl Account {
 }
 
 impl Session {
-    /// Whether a push registration (XEP-0357) belongs to the session's device. The inbox is notified when that may have
-    /// changed.
+    /// Returns whether the session's device has a push registration (XEP-0357). The inbox is notified whenever this may
+    /// have changed.
     #[must_use]
     pub fn has_push(&self) -> bool {
         self.account.has_push(self.resource())
     }
 
-    /// The registrations of the session's device.
+    /// Returns the push registrations of the session's device.
     pub fn push_devices(&self) -> Vec<Arc<PushService>> {
         self.account.push_devices(|resource| resource == self.resource())
     }

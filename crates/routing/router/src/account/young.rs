@@ -1,4 +1,4 @@
-//! What a login has found out about the age of an account. The `antispam` crate enforces the limits.
+//! Limits for new accounts and guests. They are determined at login and enforced by the `antispam` crate.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
@@ -9,21 +9,21 @@ use storage::StorageError;
 
 use crate::{Account, Context};
 
-/// The limit on new recipients of an account that its user has registered, or of a guest.
+/// The rate limit on new recipients for a self-registered account or a guest.
 #[derive(Debug)]
 pub struct YoungLimits {
-    /// End of the limit. It may be past.
+    /// Expiry time of the limit, possibly in the past.
     pub(crate) until: Timestamp,
     /// Maximum number of new recipients per hour.
     pub recipients_per_hour: u32,
-    /// Address of a guest. An account counts for itself.
+    /// For a guest, the IP address whose quota it shares. `None` for an account, which has its own quota.
     pub guests_of: Option<IpAddr>,
-    /// Recipients that are counted, each with whether that was only for automatic answers.
+    /// Recipients already counted. The value is `true` if the recipient was only counted for automatic replies.
     pub known: Mutex<HashMap<Box<str>, bool>>,
 }
 
 impl YoungLimits {
-    /// Limits of an account that is young until this time.
+    /// Creates the limits for an account that counts as new until the given time.
     #[must_use]
     pub fn of_account(until: Timestamp, recipients_per_hour: u32) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl YoungLimits {
         }
     }
 
-    /// Limits of a guest, which it shares with the other guests of this address or network.
+    /// Creates the limits for a guest, which are shared by all guests from the same IP address or network.
     #[must_use]
     pub fn of_guest(client: IpAddr, recipients_per_hour: u32) -> Self {
         Self {
@@ -45,13 +45,13 @@ impl YoungLimits {
 }
 
 impl Account {
-    /// Sets the limits that a login has found. `None` if an administrator answers for the account.
+    /// Sets the limits determined at login. `None` means that an administrator vouches for the account.
     pub fn set_young_limits(&self, limits: Option<YoungLimits>) {
         *self.young_until.lock() = Some(limits.as_ref().map_or(Timestamp::UNIX_EPOCH, |limits| limits.until));
         self.young.store(limits.map(Arc::new));
     }
 
-    /// Whether anybody could have made this account: it is a guest, or its user has registered it.
+    /// Returns whether the account was created without an administrator, by self-registration or as a guest.
     #[must_use]
     pub fn is_self_made(&self) -> bool {
         self.is_anonymous || self.young.load().is_some()
@@ -59,16 +59,17 @@ impl Account {
 }
 
 impl Context {
-    /// Whether the sender of a stanza is a young account of this server.
+    /// Returns whether `sender` is a new local account.
     #[must_use]
     pub fn is_young_sender(&self, sender: &Jid) -> bool {
         self.router.accounts.is_young_sender(sender)
     }
 
-    /// Whether an account is young, also without a session. The database is asked once while the account is in memory.
+    /// Returns whether an account counts as new, even if it has no session. The database is queried at most once while
+    /// the account is cached.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
         let known = *account.young_until.lock();
         match known {

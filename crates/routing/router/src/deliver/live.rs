@@ -1,4 +1,4 @@
-//! Delivery of messages to live sessions, and to the message log if they could be lost on their way.
+//! Delivers messages to live sessions, first writing them to the message log if they could be lost in transit.
 
 use std::sync::Arc;
 
@@ -17,15 +17,15 @@ use crate::{
 
 /// Result of delivering a message to live sessions.
 pub(super) enum DeliveryOutcome {
-    /// Sessions have it, or it was dropped.
+    /// The message was queued for at least one session, or dropped.
     Done,
-    /// No session has it, but it is in the log as this row.
+    /// No session accepted the message, but it is stored as this row.
     StoredOnly(LogId),
-    /// No session has it, and it is not in the log. It is still in the flow.
+    /// The message was neither accepted nor stored, and remains in the flow.
     Undelivered,
 }
 
-/// ID of a message from the log's clock, and whether a row of the log has it.
+/// A message ID issued by the log, and whether a row is stored under it.
 #[derive(Clone, Copy)]
 struct MessageId {
     id: LogId,
@@ -46,8 +46,8 @@ impl MessageId {
 }
 
 impl MessageDelivery {
-    /// Delivers a message to live sessions, and stores it first if it could be lost on its way. Its stanza ID is that of
-    /// its row, and is added before any session gets it.
+    /// Delivers a message to live sessions, storing it first if it could be lost in transit. The row ID is added as the
+    /// stanza ID before any session receives the message.
     pub(super) fn deliver_live(
         &self,
         router: &Arc<Router>,
@@ -64,6 +64,7 @@ impl MessageDelivery {
                 FilterResult::Refuse(error) => return Err(error),
             }
         }
+
         let bytes = flow.stanza.size();
         let is_crowded = |session: &Arc<Session>| self.admission.is_crowded_for(session, &flow.stanza, bytes);
         let is_archived = can_store
@@ -82,6 +83,7 @@ impl MessageDelivery {
         let event = is_new
             .then(|| self.message_events.sent_event(&flow.stanza, id.id, id.row()))
             .flatten();
+
         if let Some(row) = id.row() {
             let (sessions, nodes) = (recipients.generations(), recipients.nodes());
             account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
@@ -97,11 +99,13 @@ impl MessageDelivery {
             self.message_events.publish_for(flow, event)?;
         }
         self.message_log.throttle_sender(flow);
+
         let taken = self.send_to_recipients(router, flow, account, id, &recipients);
         if taken.by_recipient {
             return Ok(DeliveryOutcome::Done);
         }
-        // All of these sessions have just ended, or moved to another node. Those that moved are found there.
+
+        // Every recipient has just ended or moved to another node. Look up the route again to find those that moved.
         if !self.cluster_state.is_standalone()
             && let Route::Sessions(mut recipients) = self.find_route(flow, to)
         {
@@ -130,8 +134,8 @@ impl MessageDelivery {
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
     }
 
-    /// If a message is a further copy of a stored one, delivers it with the row of that one, and returns true. Only the
-    /// session that it names gets it.
+    /// Delivers an additional copy of an already stored message to the addressed session only, reusing the original's
+    /// row. Returns `false` if the message is not such a copy.
     pub(super) fn deliver_repeat(
         &self,
         router: &Arc<Router>,
@@ -149,6 +153,7 @@ impl MessageDelivery {
         if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
             return true;
         }
+
         recipients.carbons = CarbonRecipients::default();
         let (row, sessions) = (repeat.row, recipients.generations());
         account.in_flight().add(row, &sessions, &recipients.nodes());
@@ -168,8 +173,10 @@ impl MessageDelivery {
         true
     }
 
-    /// Sends a message to its recipients, for which its row is in flight. If none of them can take it, it is still in the
-    /// flow. If there are no copies either, its row is in flight to the last local recipient.
+    /// Sends a message to its recipients. Its row, if any, must already be marked as in flight to them.
+    ///
+    /// If no recipient accepts the message, it remains in the flow. If no carbon is accepted either, the row stays in
+    /// flight to the last local recipient.
     fn send_to_recipients(
         &self,
         router: &Arc<Router>,
@@ -182,7 +189,7 @@ impl MessageDelivery {
         let trace = flow.trace;
         let release_message = |session: &Session| {
             if let Some(row) = id.row() {
-                // No other node waits for the release, because the row was appended here.
+                // The row originated on this node, so there is no peer to notify of its release.
                 account.in_flight().give_back(row, session.generation);
             }
         };
@@ -193,6 +200,7 @@ impl MessageDelivery {
             let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
             queued.inspect(|()| flow.note_reached(&session.jid))
         };
+
         if !recipients.carbons.local.is_empty() {
             let copy = Carbon::Received.of(&flow.stanza, &account.jid);
             for session in &recipients.carbons.local {
@@ -202,6 +210,7 @@ impl MessageDelivery {
                 }
             }
         }
+
         let Some((last, others)) = recipients.local.split_last() else {
             return taken;
         };
@@ -250,12 +259,12 @@ impl MessageDelivery {
     }
 }
 
-/// Clients that have taken a message.
+/// The kinds of sessions that accepted a message.
 #[derive(Clone, Copy, Default)]
 struct Taken {
-    /// One to which it was sent.
+    /// At least one session accepted the original.
     by_recipient: bool,
-    /// One that gets a copy.
+    /// At least one session accepted a carbon.
     by_copy: bool,
 }
 
@@ -265,7 +274,7 @@ impl Taken {
     }
 }
 
-/// Those of the sessions, sorted by node, that are on this node.
+/// Returns the entries that belong to `node`. `entries` must be sorted by node.
 fn on_node(entries: &Entries, node: u64) -> &[Arc<SessionEntry>] {
     let first = entries.partition_point(|entry| entry.node < node);
     let end = entries.partition_point(|entry| entry.node <= node);

@@ -1,4 +1,4 @@
-//! Choice of the sessions that get a message (RFC 6121 §8.5).
+//! Selects the sessions that receive a message (RFC 6121 §8.5).
 
 use std::sync::Arc;
 
@@ -14,30 +14,30 @@ use crate::{
     peers::Entries,
 };
 
-/// Sessions that get one message.
+/// The sessions that receive one message.
 #[derive(Default)]
 pub(super) struct Recipients {
     pub(super) local: Sessions,
-    /// Sessions on other nodes, sorted by node.
+    /// Sessions on peers, sorted by node.
     pub(super) remote: Entries,
-    /// Sessions that get a copy (XEP-0280).
+    /// Sessions that receive a carbon (XEP-0280).
     pub(super) carbons: CarbonRecipients,
 }
 
-/// Route of a message.
+/// The routing decision for a message.
 pub(super) enum Route {
-    /// To these sessions.
+    /// Deliver to these sessions.
     Sessions(Recipients),
-    /// To the feature that stores messages.
+    /// Pass to offline storage.
     Offline,
-    /// Back to the sender, with an error.
+    /// Return an error to the sender.
     Bounce,
     Drop,
 }
 
 impl MessageDelivery {
-    /// Finds the route of a message. While a session moves between nodes, neither table may have it for a moment. So in a
-    /// cluster the search is repeated once.
+    /// Determines a message's route. In a cluster, a miss is retried once, because a session that is moving between
+    /// nodes can briefly be missing from both tables.
     pub(super) fn find_route(&self, flow: &Flow<'_>, to: &Jid) -> Route {
         match self.find_route_once(flow, to) {
             Route::Sessions(recipients) => Route::Sessions(recipients),
@@ -49,7 +49,7 @@ impl MessageDelivery {
     fn find_route_once(&self, flow: &Flow<'_>, to: &Jid) -> Route {
         let sessions = self.directory.sessions(to.bare_str());
         let mut entries = self.session_table.reachable_sessions(flow, to.bare_str());
-        // A session that moves is in both tables for a moment. Its inbox on this node forwards to the new node.
+        // A moving session can briefly be in both tables. Prefer the local inbox, which forwards to the new node.
         entries.retain(|entry| sessions.iter().all(|session| session.jid != entry.jid));
         let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
         if let Route::Sessions(recipients) = &mut route {
@@ -59,8 +59,10 @@ impl MessageDelivery {
     }
 }
 
-/// Chooses the route by RFC 6121 §8.5.2 and §8.5.3; §8.5.4 has the whole table. Where the RFC allows an error or silence,
-/// the sender gets an error, but none for a headline. It is the same for an account that does not exist or is offline.
+/// Chooses a route according to RFC 6121 §8.5.2 and §8.5.3, summarized in §8.5.4.
+///
+/// Where the RFC allows either an error or a silent drop, the message bounces unless it is a headline. Nonexistent and
+/// offline accounts are treated alike.
 fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entries) -> Route {
     let Kind::Message(kind) = stanza.kind else {
         return Route::Drop;
@@ -75,11 +77,12 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
         return Route::Sessions(recipients);
     }
     if is_second_hand(stanza) {
-        // It was for one client only.
+        // Carbons and query results are only meaningful to the client they were addressed to.
         return Route::Drop;
     }
+
     let recipients = match (kind, to.is_bare()) {
-        // §8.5.3.2.1: a chat goes on with the account's other clients.
+        // §8.5.3.2.1: a chat message falls back to the account's other resources.
         (MessageType::Chat, _) | (MessageType::Normal, true) => with_highest_priority(sessions, entries),
         (MessageType::Headline, true) => with_priority_at_least(sessions, entries, 0),
         (MessageType::Normal, false) | (MessageType::Groupchat, _) => return Route::Bounce,
@@ -92,7 +95,7 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
     }
 }
 
-/// Available sessions with at least this priority.
+/// Returns the available sessions with at least the given priority.
 fn with_priority_at_least(sessions: &Sessions, entries: &Entries, least: i8) -> Recipients {
     let is_high_enough = |priority: Option<i8>| priority.is_some_and(|priority| priority >= least);
     let mut recipients = Recipients {
@@ -112,7 +115,7 @@ fn with_priority_at_least(sessions: &Sessions, entries: &Entries, least: i8) -> 
     recipients
 }
 
-/// Sessions with the highest priority, if that is not negative.
+/// Returns the sessions with the highest non-negative priority.
 fn with_highest_priority(sessions: &Sessions, entries: &Entries) -> Recipients {
     let local = sessions.iter().filter_map(|session| session.priority());
     let remote = entries.iter().filter_map(|entry| entry.priority);
@@ -127,7 +130,7 @@ impl Recipients {
         self.local.is_empty() && self.remote.is_empty()
     }
 
-    /// Adds the account's other clients that get copies. A message that was sent before has none: they have them.
+    /// Adds the carbon recipients. A rerouted message has none, because its carbons went out on the first attempt.
     fn add_carbons(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
         let is_alone = sessions.len() + entries.len() < 2;
         let addressed = self.local.first().filter(|session| session.jid == *to);
@@ -142,8 +145,8 @@ impl Recipients {
         self.carbons = carbons;
     }
 
-    /// Leaves out the sessions on this node that do not [admit](crate::Admission::admit) a message. Returns the
-    /// decision of the last one if no recipient is left.
+    /// Removes the local sessions that do not [admit](crate::Admission::admit) the message. Returns the last rejection
+    /// if no recipient remains.
     pub(super) fn keep_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
         let mut refusal = FilterResult::Continue;
         for sessions in [&mut self.carbons.local, &mut self.local] {
@@ -164,21 +167,24 @@ impl Recipients {
         }
     }
 
-    /// Full JIDs of the sessions that get the message itself.
+    /// Returns the full JIDs of the sessions that receive the original message.
     pub(super) fn jids(&self) -> impl Iterator<Item = &Jid> {
         let local = self.local.iter().map(|session| &session.jid);
         local.chain(self.remote.iter().map(|entry| &entry.jid))
     }
 
-    /// Generations of the sessions on this node.
+    /// Returns the generations of all local sessions, including carbon recipients.
     pub(super) fn generations(&self) -> SmallVec<[u64; 2]> {
         let sessions = self.local.iter().chain(&self.carbons.local);
         sessions.map(|session| session.generation).collect()
     }
 
-    /// Whether the message could be lost on its way, or has to wait. `expects_ack`: its sender gets an acknowledgement
-    /// (XEP-0198), and then does not send it again. Another node may fail before it has delivered the message. One of
-    /// several sessions may end without the message while another one has it.
+    /// Returns whether the message must be stored because it could be lost or delayed. That is the case if:
+    ///
+    /// - the sender expects an ack (XEP-0198), after which it will not retransmit;
+    /// - a recipient is on a peer, which may fail before delivering the message;
+    /// - there are several sessions, one of which may end without the message while another has it; or
+    /// - a recipient is falling behind.
     pub(super) fn need_row(&self, expects_ack: bool) -> bool {
         expects_ack
             || !self.remote.is_empty()
@@ -187,7 +193,7 @@ impl Recipients {
             || self.local.iter().any(|session| session.inbox.is_behind())
     }
 
-    /// Other nodes with recipients, without duplicates.
+    /// Returns the distinct peers that have recipients.
     pub(super) fn nodes(&self) -> SmallVec<[u64; 1]> {
         let entries = self.remote.iter().chain(&self.carbons.remote);
         let mut nodes: SmallVec<[u64; 1]> = entries.map(|entry| entry.node).collect();

@@ -1,9 +1,10 @@
-//! Messages that arrive once for each device of an account. A room sends a private message to all clients that share a
-//! nickname, and gateways do the same. The first copy is stored. The others share its row and its stanza ID (XEP-0313
-//! §6.1.1).
+//! Deduplicates the storage of messages that arrive once per device.
 //!
-//! The copies follow each other on one node: those of a local room are sent by one, and those of another server come in
-//! one stream.
+//! A room sends a private message to every client that shares a nickname, and gateways do the same. Only the first copy
+//! is stored, and the rest reuse its row and stanza ID (XEP-0313 §6.1.1).
+//!
+//! Node-local state suffices, because the copies arrive consecutively on one node: a local room sends them from a
+//! single node, and a remote server over a single stream.
 
 use std::{
     collections::HashMap,
@@ -20,41 +21,41 @@ use storage::LogId;
 
 use crate::{Flow, should_store};
 
-/// Messages in each of the two tables. So at least this many are remembered, and at most twice as many.
+/// Capacity of each table. At least this many messages are tracked, and at most twice as many.
 const TABLE_MAX: usize = 2000;
-/// Copies of one message. A further one counts as a new message.
+/// Maximum number of copies per message. Any further copy is treated as a new message.
 const COPIES_MAX: usize = 32;
-/// Time between the first copy and the last.
+/// Maximum time between the first and last copy.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// Recent messages of which further copies may come.
+/// Recent messages for which more copies may arrive.
 #[derive(Default)]
 pub(crate) struct Repeats {
     hasher: RandomState,
-    /// By their fingerprints. When the first table is full, it becomes the second.
+    /// Recent and older messages, keyed by fingerprint. When the first table fills up, it replaces the second.
     tables: Mutex<[HashMap<u64, First>; 2]>,
 }
 
-/// The first copy of a message. Addresses are hashes.
+/// The first copy of a message. JIDs are stored as hashes.
 struct First {
     row: LogId,
-    /// Recipients of all copies so far. A second message for one of them is no copy, even if it is the same.
+    /// Addressees of the copies seen so far. A second message to the same JID is a new message, even if identical.
     addressed: SmallVec<[u64; 2]>,
-    /// Sessions that got the first copy. They differ from its recipient if that has gone.
+    /// Sessions that received the first copy. They differ from its addressee if that session had ended.
     reached: SmallVec<[u64; 2]>,
 }
 
-/// A further copy of a stored message.
+/// An additional copy of a stored message.
 #[derive(Clone, Copy)]
 pub(super) struct Repeat {
     pub(super) row: LogId,
-    /// Whether its recipient has got the first copy.
+    /// Whether the addressee already received the first copy.
     pub(super) is_delivered: bool,
 }
 
 impl Repeats {
-    /// Hash that all copies of a message have; `None` if there can be no copies. A local client sends each message
-    /// once, and other senders must show by an ID that two messages are the same.
+    /// Returns a hash shared by all copies of a message, or `None` if it cannot have copies. Local clients send each
+    /// message once, and senders other than rooms must identify copies by a common ID.
     pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
         let is_passed_on = (flow.sender.is_none() || flow.is_copy) && flow.hops == 0 && !to.is_bare();
@@ -71,7 +72,7 @@ impl Repeats {
         Some(hasher.finish())
     }
 
-    /// Counts a message as a further copy, if it is one.
+    /// Records an additional copy of a known message. Returns `None` if the message is not such a copy.
     pub(super) fn add_copy(&self, fingerprint: u64, to: &Jid, now: Timestamp) -> Option<Repeat> {
         let to = self.hasher.hash_one(to.as_str());
         let mut tables = self.tables.lock();
@@ -87,7 +88,7 @@ impl Repeats {
         })
     }
 
-    /// Remembers a message that is stored as this row, and that these sessions get.
+    /// Records the first copy of a message, along with its row and the sessions that it reached.
     pub(super) fn add_first<'a>(&self, flow: &Flow<'_>, row: LogId, reached: impl Iterator<Item = &'a Jid>) {
         let (Some(fingerprint), Some(to)) = (flow.fingerprint, &flow.stanza.to) else {
             return;
@@ -105,7 +106,7 @@ impl Repeats {
     }
 }
 
-/// Whether a room has marked the message as one that it passes on (XEP-0045 §7.5).
+/// Returns whether the message is marked as relayed by a room (XEP-0045 §7.5).
 pub(super) fn is_of_room(message: &Stanza) -> bool {
     message.has("x", ns::MUC_USER)
 }

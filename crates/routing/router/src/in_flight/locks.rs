@@ -1,4 +1,5 @@
-//! Locks of rows for this node, before one of its sessions gets them (`peers::lock_message`).
+//! Local state for the row locks that a node acquires before replaying rows to a session. See `peers::lock_message` for
+//! the protocol.
 
 use std::mem;
 
@@ -7,7 +8,7 @@ use storage::LogId;
 use super::{InFlight, InFlightMessage, Origins};
 
 impl InFlight {
-    /// Locks a row for this node. Returns false if a session has it, or if it is blocked.
+    /// Tentatively locks a row for this node. Returns `false` if the row is already in flight, locked or blocked.
     pub(crate) fn lock_message(&self, row: LogId) -> bool {
         let mut state = self.state.lock();
         let is_free = !state.rows.contains_key(&row) && !self.acknowledged.lock().contains(&row);
@@ -21,9 +22,10 @@ impl InFlight {
         is_free
     }
 
-    /// Turns a lock into a row in flight to a local session, after the other nodes have agreed. Returns false if the
-    /// lock was yielded, if the row has arrived from another node meanwhile, or if the session has lost its connection
-    /// and has a copy of the row.
+    /// Confirms a lock that all peers have agreed to, marking the row as in flight to a local session.
+    ///
+    /// Returns `false` if the lock was yielded, if a peer delivered the row in the meantime, or if the session is
+    /// disconnected and already has a copy.
     pub(crate) fn settle_lock(&self, row: LogId, session: u64, bytes: usize) -> bool {
         let mut state = self.state.lock();
         let Some(entry) = state.rows.get_mut(&row) else {
@@ -38,6 +40,7 @@ impl InFlight {
             state.remove(row);
             return false;
         }
+
         let entry = state.rows.entry(row).or_default();
         entry.local.push(session);
         entry.bytes = bytes as u64;
@@ -48,7 +51,7 @@ impl InFlight {
         true
     }
 
-    /// Cancels a lock.
+    /// Releases a tentative lock.
     pub(crate) fn cancel_lock(&self, row: LogId) {
         let mut state = self.state.lock();
         if let Some(entry) = state.rows.get_mut(&row)
@@ -59,9 +62,10 @@ impl InFlight {
         }
     }
 
-    /// Answers another node that wants to lock the row. `None` allows it. Otherwise this node keeps the row: for one of
-    /// its sessions, or, if the list is not empty, because it was sent to those nodes. With `may_yield`, a lock that is
-    /// not settled yet is given up.
+    /// Handles a peer's request to lock the row, returning `None` to grant it.
+    ///
+    /// `Some` denies the request and lists the nodes that the row was sent to. The list is empty if this node holds the
+    /// row itself. If `may_yield` is set, a tentative local lock is given up in favor of the peer.
     pub(crate) fn hold_or_yield(&self, row: LogId, may_yield: bool) -> Option<Vec<u64>> {
         let mut state = self.state.lock();
         match state.rows.get(&row) {
@@ -74,12 +78,12 @@ impl InFlight {
         }
     }
 
-    /// Forbids locks of a row that another node may still write.
+    /// Prevents locking a row that a peer may still write.
     pub(crate) fn block(&self, row: LogId) {
         self.acknowledged.lock().insert(row);
     }
 
-    /// Allows locks again: the row is not written any more.
+    /// Allows locking a row again, once no peer can write it anymore.
     pub(crate) fn unblock(&self, row: LogId) {
         self.acknowledged.lock().remove(&row);
     }

@@ -19,13 +19,13 @@ fn row_is_in_flight_before_it_is_stored() {
     let (in_flight, row) = (InFlight::default(), row());
     let store = |is_accepted: bool| {
         in_flight.start_and_store(row, &[PHONE], SmallVec::new(), 100, || {
-            assert!(!in_flight.lock_message(row), "a replay would send it a second time");
+            assert!(!in_flight.lock_message(row), "a replay must not send the row twice");
             if is_accepted { Ok(()) } else { Err("the queue is full") }
         })
     };
     assert!(store(false).is_err());
     assert_eq!(in_flight.usage(), LogUsage::default());
-    assert!(in_flight.lock_message(row), "no session has it");
+    assert!(in_flight.lock_message(row), "no session should hold the row");
     in_flight.cancel_lock(row);
     assert!(store(true).is_ok());
     assert!(!in_flight.lock_message(row));
@@ -38,7 +38,7 @@ fn row_is_in_flight_before_it_is_stored() {
 fn rows_of_a_session_without_a_connection_can_be_claimed() {
     let (in_flight, before, after) = (InFlight::default(), row(), LogId::from_raw(8));
     in_flight.start(before, &[PHONE, LAPTOP], SmallVec::new(), 1);
-    assert!(in_flight.disconnect(PHONE).is_empty(), "the laptop has the row");
+    assert!(in_flight.disconnect(PHONE).is_empty(), "the laptop should still hold the row");
     in_flight.start(after, &[PHONE], SmallVec::new(), 1);
     assert!(!in_flight.lock_message(before));
     assert!(in_flight.lock_message(after) && in_flight.settle_lock(after, LAPTOP, 1));
@@ -49,7 +49,7 @@ fn rows_of_a_session_without_a_connection_can_be_claimed() {
     assert!(!in_flight.has_duplicates());
     for row in [before, after] {
         in_flight.acknowledge(row, LAPTOP);
-        assert!(!in_flight.lock_message(row), "the phone would get it twice");
+        assert!(!in_flight.lock_message(row), "the phone must not receive the row twice");
         in_flight.acknowledge(row, PHONE);
         assert!(in_flight.lock_message(row));
     }
@@ -86,7 +86,7 @@ fn origin_of_a_copy_is_notified_at_once_and_again_of_the_acknowledgement() {
     in_flight.reconnect(PHONE);
     for row in [row, late] {
         assert_eq!(in_flight.acknowledge(row, PHONE).as_slice(), [(3, 0)]);
-        assert!(!in_flight.lock_message(row), "the other node may still write it");
+        assert!(!in_flight.lock_message(row), "the row must stay blocked while the peer may write it");
     }
 }
 
@@ -98,9 +98,9 @@ fn release_of_a_transferred_row_is_reported_to_its_origin() {
     assert_eq!(
         in_flight.hold_or_yield(row, true),
         Some(vec![2]),
-        "nobody else may send it"
+        "no other node may deliver the row"
     );
-    assert_eq!(in_flight.release_remote(row, 2, 4), None, "that was another session");
+    assert_eq!(in_flight.release_remote(row, 2, 4), None, "a release by another session should be ignored");
     assert_eq!(in_flight.release_remote(row, 2, 5).as_deref(), Some(&[(3, 0)][..]));
     assert_eq!(in_flight.hold_or_yield(row, true), None);
 
@@ -119,7 +119,7 @@ fn row_that_moves_back_is_released_on_the_node_it_left() {
     two.transfer(row, 5, &juliet(), 1, 9);
     assert!(
         one.arrive_transferred(row, &juliet(), 2, 9),
-        "the second node is notified at once"
+        "the second node should be notified immediately"
     );
     assert_eq!(two.release_remote(row, 1, 9).as_deref(), Some(&[(1, 5)][..]));
     // The session leaves again before the first release is reported.
@@ -136,17 +136,17 @@ fn row_that_arrives_while_claimed_belongs_to_its_session() {
         let in_flight = InFlight::default();
         assert!(in_flight.lock_message(row));
         in_flight.arrive(row, PHONE, 3);
-        assert_eq!(in_flight.hold_or_yield(row, true), Some(vec![]), "it is not yielded");
+        assert_eq!(in_flight.hold_or_yield(row, true), Some(vec![]), "the lock must not be yielded");
         in_flight
     };
     let (given_up, settled, released) = (arrived(), arrived(), arrived());
     given_up.cancel_lock(row);
-    assert!(!settled.settle_lock(row, LAPTOP, 1), "the client would get it twice");
+    assert!(!settled.settle_lock(row, LAPTOP, 1), "the client must not receive the row twice");
     for in_flight in [&given_up, &settled, &released] {
         assert!(!in_flight.lock_message(row));
         assert_eq!(in_flight.give_back(row, PHONE).as_slice(), [(3, 0)]);
     }
-    assert!(!released.settle_lock(row, LAPTOP, 1), "the client would get it twice");
+    assert!(!released.settle_lock(row, LAPTOP, 1), "the client must not receive the row twice");
 }
 
 #[test]

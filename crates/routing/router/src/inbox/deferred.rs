@@ -1,4 +1,4 @@
-//! Stanzas and rows that cannot go into an inbox's queue yet.
+//! A holding queue for stanzas and rows that cannot enter an inbox's main queue yet.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::IntoValues};
 
@@ -7,21 +7,21 @@ use storage::LogId;
 
 use super::Delivery;
 
-/// Maximum number of rows that wait for one session. Each takes about 100 bytes, a stanza many times more. A session
-/// with more is closed.
+/// Maximum number of row references queued for a session before it is closed. Each takes about 100 bytes, far less than
+/// a stanza.
 pub(crate) const ROWS_MAX: usize = 100_000;
 
-/// Entry that waits for a session.
+/// A queued stanza, either in memory or as a reference to the message log.
 #[derive(Debug)]
 pub enum Waiting {
-    /// The stanza itself.
+    /// A stanza held in memory.
     Whole(Delivery),
-    /// Number of a row that must be read from the account's message log.
+    /// The ID of a row that must be read from the account's message log.
     Row(LogId),
 }
 
 impl Waiting {
-    /// Row in the message log, if the stanza has one.
+    /// Returns the stanza's row in the message log, if it has one.
     #[must_use]
     pub fn log_id(&self) -> Option<LogId> {
         match self {
@@ -30,7 +30,7 @@ impl Waiting {
         }
     }
 
-    /// Size of the stanza in bytes. The number of a row takes none that are worth counting.
+    /// Returns the stanza's size in bytes. Row references are negligible and count as 0.
     fn size(&self) -> usize {
         match self {
             Self::Whole(delivery) => delivery.stanza.size(),
@@ -39,7 +39,7 @@ impl Waiting {
     }
 }
 
-/// Separates the entries that have a row in the log from the stanzas that have none.
+/// Splits entries into the row IDs of stored messages and the stanzas that have no row.
 pub(crate) fn split_rows(waiting: impl IntoIterator<Item = Waiting>) -> (Vec<LogId>, Vec<Stanza>) {
     let (mut rows, mut stanzas) = (Vec::new(), Vec::new());
     for one in waiting {
@@ -51,18 +51,19 @@ pub(crate) fn split_rows(waiting: impl IntoIterator<Item = Waiting>) -> (Vec<Log
     (rows, stanzas)
 }
 
-/// Entries in their order of delivery. All operations are fast with many entries: a replay looks for each of its rows
-/// here.
+/// A queue in delivery order. It is also indexed by row, because a replay looks up each of its rows here and the queue
+/// can be long.
 #[derive(Debug, Default)]
 pub(super) struct DeferredQueue {
-    /// Entries by their places in the queue.
+    /// Entries keyed by queue position.
     waiting: BTreeMap<u64, Waiting>,
-    /// Rows with the places of their entries. Those of several nodes may be in another order than the entries.
+    /// Index of `(row, position)` pairs. Row order can differ from queue order if rows come from several nodes.
     rows: BTreeSet<(LogId, u64)>,
-    /// Places of the stanzas that have no row, in order.
+    /// Positions of the stanzas that have no row, in ascending order.
     without_row: VecDeque<u64>,
+    /// Number of entries that hold their stanza in memory.
     stanzas: usize,
-    /// Size of the stanzas.
+    /// Total size of the stanzas in memory.
     bytes: usize,
 }
 
@@ -100,38 +101,39 @@ impl DeferredQueue {
 
     /// Removes and returns the first entry, unless it is a row that is not ready.
     pub(super) fn pop_if(&mut self, is_ready: impl Fn(LogId) -> bool) -> Option<Waiting> {
-        let (place, first) = self.waiting.first_key_value()?;
-        let place = *place;
+        let (position, first) = self.waiting.first_key_value()?;
+        let position = *position;
         match first {
             Waiting::Row(row) if !is_ready(*row) => return None,
             _ => {}
         }
         match first.log_id() {
-            Some(row) => _ = self.rows.remove(&(row, place)),
+            Some(row) => _ = self.rows.remove(&(row, position)),
             None => _ = self.without_row.pop_front(),
         }
-        self.remove(place)
+        self.remove(position)
     }
 
-    /// Removes and returns the rows up to this one, and the stanzas without a row between them.
+    /// Removes and returns all rows up to and including `row`, along with the rowless stanzas queued ahead of any of
+    /// them.
     pub(super) fn take_up_to(&mut self, row: LogId) -> VecDeque<Waiting> {
         let mut places = Vec::new();
-        while let Some((_, place)) = self.rows.first().filter(|(first, _)| *first <= row) {
-            places.push(*place);
+        while let Some((_, position)) = self.rows.first().filter(|(first, _)| *first <= row) {
+            places.push(*position);
             self.rows.pop_first();
         }
         let Some(last) = places.iter().max().copied() else {
             return VecDeque::new();
         };
-        while let Some(place) = self.without_row.front().copied().filter(|place| *place < last) {
-            places.push(place);
+        while let Some(position) = self.without_row.front().copied().filter(|position| *position < last) {
+            places.push(position);
             self.without_row.pop_front();
         }
         places.sort_unstable();
-        places.into_iter().filter_map(|place| self.remove(place)).collect()
+        places.into_iter().filter_map(|position| self.remove(position)).collect()
     }
 
-    /// Removes the entry at a place that is in neither `rows` nor `without_row` any more.
+    /// Removes an entry that the caller has already removed from `rows` or `without_row`.
     fn remove(&mut self, place: u64) -> Option<Waiting> {
         let waiting = self.waiting.remove(&place)?;
         self.stanzas -= usize::from(matches!(waiting, Waiting::Whole(_)));
@@ -139,8 +141,8 @@ impl DeferredQueue {
         Some(waiting)
     }
 
-    /// Appends a delivery: the stanza itself while there are fewer than `stanzas_max` stanzas, else only its row.
-    /// Returns the delivery if it has no row, or if there are too many rows.
+    /// Appends a delivery, keeping only its row ID if `stanzas_max` stanzas are already in memory. In that case, fails
+    /// and returns the delivery if it has no row or the row limit is reached.
     pub(super) fn put(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
         match delivery.log_id {
             _ if self.stanzas < stanzas_max => self.push(Waiting::Whole(delivery)),
@@ -150,7 +152,7 @@ impl DeferredQueue {
         Ok(())
     }
 
-    /// Like [`Self::put`], but keeps only the row of a stanza that is in the message log.
+    /// Like [`Self::put`], but always reduces a stored message to its row ID.
     pub(super) fn put_row_only(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
         let stanzas_max = delivery.log_id.map_or(stanzas_max, |_| 0);
         self.put(delivery, stanzas_max)

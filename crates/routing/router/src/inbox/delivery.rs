@@ -1,4 +1,4 @@
-//! Stanzas as an inbox takes them.
+//! The unit of delivery to a session's inbox.
 
 use jiff::Timestamp;
 use protocol::Stanza;
@@ -6,29 +6,29 @@ use storage::{Clock, LogId, ServerClock, SystemClock};
 
 use crate::pending_acks::StanzaNumber;
 
-/// Stanza for a session, with its row in the account's message log if it has one.
+/// A stanza bound for a session, with its row in the account's message log if it has one.
 #[derive(Debug)]
 pub struct Delivery {
-    /// Addressed and ready to be written.
+    /// The stanza, fully addressed and ready to be written.
     pub stanza: Box<Stanza>,
-    /// Row in the message log. It is deleted when the session has acknowledged the stanza.
+    /// The row in the message log, which is deleted once the session acknowledges the stanza.
     pub log_id: Option<LogId>,
-    /// ID that tells when the stanza was sent. A message without a row gets it if it must be stored later. So it keeps
-    /// its place among the others.
+    /// An ID that encodes the send time. If the message has to be stored later, this becomes its row ID, which
+    /// preserves ordering.
     pub sent_id: LogId,
     /// Whether `sent_id` is a plain reading of the system clock, rather than an ID from the log.
     pub(crate) has_system_time: bool,
-    /// Whether it is a stored message of a stranger for a busy inbox. It then waits in the log early, and the session does
-    /// without it if its row is gone by then.
+    /// Whether this is a stored message from a stranger to a busy inbox. Such messages spill to the log sooner, and are
+    /// skipped if their row is gone by the time it is read.
     pub is_of_stranger: bool,
-    /// The trace of the stanza, once it is known.
+    /// The stanza's delivery trace, once determined.
     pub(crate) trace: Option<crate::Trace>,
-    /// The client's message that this stanza bounces.
+    /// If this is a bounce, the sequence number of the client's original message.
     pub(crate) bounced: Option<StanzaNumber>,
 }
 
 impl Delivery {
-    /// Delivery of a stanza that is sent now and will never be stored.
+    /// Creates a delivery, timestamped now, for a stanza that will never be stored.
     #[must_use]
     pub fn new(stanza: Stanza) -> Self {
         Self {
@@ -37,7 +37,7 @@ impl Delivery {
         }
     }
 
-    /// Delivery of a message that has no row. `sent_id` is a new ID of the message log.
+    /// Creates a delivery for a message that has no row yet. `sent_id` must be a fresh ID from the message log.
     #[must_use]
     pub fn storable(stanza: Stanza, sent_id: LogId) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Delivery {
         }
     }
 
-    /// Delivery of a message that has this row.
+    /// Creates a delivery for a message that is stored as `row`.
     #[must_use]
     pub fn stored(stanza: Stanza, row: LogId) -> Self {
         Self {
@@ -60,13 +60,13 @@ impl Delivery {
         }
     }
 
-    /// Whether this is a bounce that an acknowledgement waits for. Discarding it would stall the stream's count.
+    /// Returns whether this is a bounce that an ack is waiting for. Discarding it would stall the stream's ack counter.
     #[must_use]
     pub fn holds_ack(&self) -> bool {
         self.bounced.is_some()
     }
 
-    /// The time at which the stanza was sent.
+    /// Returns the time at which the stanza was sent.
     #[must_use]
     pub fn sent_at(&self, clock: &ServerClock) -> Timestamp {
         if self.has_system_time {
@@ -76,7 +76,7 @@ impl Delivery {
         }
     }
 
-    /// The ID that keeps the stanza's time and position if it is stored later.
+    /// Returns the row ID that preserves the stanza's timestamp and order if it is stored later.
     pub fn storable_id(&self, clock: &ServerClock) -> LogId {
         if self.has_system_time {
             clock.end_id_at(self.sent_at(clock))
@@ -92,17 +92,17 @@ impl AsRef<Stanza> for Delivery {
     }
 }
 
-/// Reason why an inbox did not take a stanza. Contains the stanza.
+/// The error returned when an inbox rejects a stanza. It hands the stanza back to the caller.
 #[derive(Debug)]
 pub enum Refused {
     /// The session has ended.
     Closed(Delivery),
-    /// The session reads too slowly and is being closed.
+    /// The session is being closed for reading too slowly.
     Full(Delivery),
 }
 
 impl Refused {
-    /// Returns the refused stanza.
+    /// Returns the rejected delivery.
     #[must_use]
     pub fn into_delivery(self) -> Delivery {
         match self {

@@ -1,7 +1,7 @@
-//! Messages that wait until their session has the stored ones, so that all of them stay in order (RFC 6120 §10.1).
+//! Holds back new messages until the session has received its stored ones, to preserve ordering (RFC 6120 §10.1).
 //!
-//! IQs and presence do not wait, because their place among messages does not matter. Results from an archive must come
-//! before the IQ that ends them.
+//! IQs and presence are not held, because their order relative to messages does not matter. Nor are archive results,
+//! which must precede the IQ result that completes their query.
 
 use std::{collections::VecDeque, mem};
 
@@ -11,37 +11,37 @@ use storage::LogId;
 use super::{DeferredQueue, Delivery, Inbox, Refused, State, Waiting, shared::StateGuard, wake};
 use crate::message_rules::is_archive_result;
 
-/// Stored messages that a session does not have yet.
+/// The stored messages that have yet to be replayed to a session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Remaining {
-    /// None are known.
+    /// No messages are known to remain.
     #[default]
     Nothing,
-    /// Rows of the log after this one; `None`: from its beginning. The session asks for them when it has taken
-    /// everything else.
+    /// The rows after this one, or the whole log if `None`. The session requests them once it has drained its inbox.
     Rows(Option<LogId>),
-    /// Unknown until another node has answered. Then the replay is repeated.
+    /// Unknown until a peer responds, at which point the replay is retried.
     Unknown,
 }
 
-/// Messages that are held back.
+/// The messages being held back, and the replay state that determines when to release them.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     pub(super) queue: DeferredQueue,
-    /// Number of tasks that hold messages back now.
+    /// Number of tasks that are currently holding messages back.
     holders: usize,
     remaining: Remaining,
-    /// Another node has not answered for too long, so new messages do not wait for its answer any more.
+    /// Whether the wait for a peer's response has timed out, so that it no longer holds up new messages.
     is_overdue: bool,
-    /// The session has asked for the remaining rows.
+    /// Whether the session has already requested the remaining rows.
     is_asked: bool,
-    /// The client has no connection, so the session asks for nothing.
+    /// Whether the client is disconnected, in which case the session requests no rows.
     is_away: bool,
-    /// The session sleeps. New messages do not wait for the remaining rows: they would fill the inbox for days.
+    /// Whether the session is hibernating. If so, new messages do not wait for the remaining rows, because they would
+    /// pile up in the inbox for days.
     is_asleep: bool,
 }
 
-/// Whether a stanza keeps its place among the messages.
+/// Returns whether a stanza must stay in order relative to stored messages.
 pub(super) fn must_keep_order(stanza: &Stanza) -> bool {
     matches!(stanza.kind, Kind::Message(_)) && !is_archive_result(stanza)
 }
@@ -56,13 +56,12 @@ impl Held {
         self.holders > 0 || is_awaited && !self.is_asleep
     }
 
-    /// Whether this stanza must wait.
     pub(super) fn must_wait(&self, delivery: &Delivery) -> bool {
         self.is_active() && must_keep_order(&delivery.stanza)
     }
 
-    /// Appends a delivery while there is `space` for stanzas. Half of the inbox, which may have `bytes_max`, stays free
-    /// for stanzas without a row, which cannot wait in the log.
+    /// Appends a delivery, given the inbox's limits of `space` stanzas and `bytes_max` bytes. Half of each is reserved
+    /// for stanzas that have no row and so cannot spill to the log.
     pub(super) fn put(&mut self, delivery: Delivery, space: usize, bytes_max: usize) -> Result<(), Delivery> {
         let stanzas_max = match delivery.log_id {
             Some(_) if self.queue.bytes() >= bytes_max / 2 => 0,
@@ -72,61 +71,62 @@ impl Held {
         self.queue.put(delivery, stanzas_max)
     }
 
-    /// Whether the log has rows for the session.
+    /// Returns whether rows remain to be replayed.
     pub(super) fn has_rows(&self) -> bool {
         matches!(self.remaining, Remaining::Rows(_))
     }
 
-    /// Asks for the remaining rows. Returns false if there are none, or if that was done already.
+    /// Marks the remaining rows as requested. Returns `false` if there are none, they were already requested, or the
+    /// client is disconnected.
     pub(super) fn ask(&mut self) -> bool {
         self.has_rows() && !self.is_away && !mem::replace(&mut self.is_asked, true)
     }
 }
 
 impl Inbox {
-    /// Holds messages back until [`Self::release_messages`]. Several tasks may do so at the same time.
+    /// Holds new messages back until a matching call to [`Self::release_messages`]. Holds from several tasks may
+    /// overlap.
     pub(crate) fn hold_messages(&self) {
         self.state.lock().held.holders += 1;
     }
 
-    /// Ends one [`Self::hold_messages`].
+    /// Releases one hold taken by [`Self::hold_messages`].
     pub(crate) fn release_messages(&self) {
         let mut state = self.state.lock();
         state.held.holders = state.held.holders.saturating_sub(1);
         self.release_held(state);
     }
 
-    /// Sets which stored messages the session does not have yet. While there are some, newer messages wait.
+    /// Sets which stored messages remain to be replayed. Newer messages are held until none remain.
     pub(crate) fn set_remaining(&self, remaining: Remaining) {
         let mut state = self.state.lock();
-        // A replay that is repeated without a result does not begin a new wait.
+        // An inconclusive retry must not restart a wait that has already timed out.
         state.held.is_overdue &= state.held.remaining == remaining;
         state.held.remaining = remaining;
         state.held.is_asked = false;
         self.release_held(state);
     }
 
-    /// Ends the wait for the answer of another node, if there is one. New messages wait again after a replay that had a
-    /// result.
+    /// Stops holding messages for a peer that has not responded. Holding resumes only after a conclusive replay.
     pub(crate) fn stop_waiting_for_answer(&self) {
         let mut state = self.state.lock();
         state.held.is_overdue = state.held.remaining == Remaining::Unknown;
         self.release_held(state);
     }
 
-    /// Stored messages that the session does not have yet.
+    /// Returns which stored messages remain to be replayed.
     pub(crate) fn remaining(&self) -> Remaining {
         self.state.lock().held.remaining
     }
 
-    /// Whether only stored messages are left that the session must ask for.
+    /// Returns whether the overflow is drained and the session must request the next page of stored messages.
     pub(crate) fn needs_next_page(&self) -> bool {
         let state = self.state.lock();
         state.overflow.is_empty() && state.held.has_rows()
     }
 
-    /// Leaves a replay of the log to the session, if it has not taken an earlier part of the log yet or has no
-    /// connection. Returns false for any other session.
+    /// Postpones a replay until the session requests it, if the session is disconnected or still consuming an earlier
+    /// page. Returns whether the replay was postponed.
     pub(crate) fn postpone_replay(&self) -> bool {
         let mut state = self.state.lock();
         let is_postponed = state.held.is_away || state.held.has_rows();
@@ -136,7 +136,6 @@ impl Inbox {
         is_postponed
     }
 
-    /// Sets whether the client has no connection.
     pub(crate) fn set_away(&self, is_away: bool) {
         let mut state = self.state.lock();
         state.held.is_away = is_away;
@@ -146,24 +145,24 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Sets whether the session sleeps.
+    /// Sets whether the session is hibernating. While it is, new messages do not wait for the remaining stored ones.
     pub fn set_asleep(&self, is_asleep: bool) {
         let mut state = self.state.lock();
         state.held.is_asleep = is_asleep;
         self.release_held(state);
     }
 
-    /// Whether a message would not reach the client at once.
+    /// Returns whether a new message would be delayed instead of reaching the client immediately.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.state.lock();
         let has_space = state.queue.len() < state.free_space(self.capacity);
         state.held.is_away || state.held.is_active() || !state.overflow.is_empty() || !has_space
     }
 
-    /// Queues a stored message, before those that are held back. If the inbox has too many bytes, only the row is queued.
+    /// Queues a replayed message ahead of the held ones. If the inbox is at its byte limit, only the row ID is queued.
     ///
     /// # Errors
-    /// If the session has ended.
+    /// Fails if the session has ended.
     pub fn push_stored(&self, delivery: Delivery) -> Result<(), Refused> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -183,14 +182,14 @@ impl Inbox {
         Ok(())
     }
 
-    /// Whether the session has all stored messages that are older than those in its inbox. While messages are held back,
-    /// a replay may still find some.
+    /// Returns whether the session has received every stored message older than those in its inbox. Always `false`
+    /// during a hold, because a replay may still find more.
     pub(crate) fn has_all_stored(&self) -> bool {
         let state = self.state.lock();
         state.held.holders == 0 && state.held.remaining == Remaining::Nothing && state.deferred_remote.is_none()
     }
 
-    /// Queues the messages that were held back, if nothing holds them any more.
+    /// Moves the held messages to the queue if no hold remains.
     fn release_held(&self, mut state: StateGuard<'_>) {
         if !state.held.is_active() {
             for waiting in mem::take(&mut state.held.queue) {
@@ -204,14 +203,14 @@ impl Inbox {
 }
 
 impl State {
-    /// Removes and returns the messages that wait for stored ones, also those from other nodes.
+    /// Removes and returns all messages that are waiting for a replay, including those deferred from peers.
     pub(super) fn take_held(&mut self) -> VecDeque<Waiting> {
         let held = mem::take(&mut self.held.queue);
         let deferred_remote = self.deferred_remote.as_mut().map(mem::take);
         held.into_iter().chain(deferred_remote.into_iter().flatten()).collect()
     }
 
-    /// Appends a stanza behind all others. A message waits if messages are held back.
+    /// Appends an entry, diverting it to the held queue if it is a message and a hold is active.
     pub(super) fn append_in_order(&mut self, waiting: Waiting, capacity: usize) {
         let is_held = match &waiting {
             Waiting::Whole(delivery) => self.held.must_wait(delivery),
@@ -224,7 +223,7 @@ impl State {
         }
     }
 
-    /// Whether rows of the message log must be read for the session now.
+    /// Returns whether the session should start reading rows from the log, and if so marks the read as started.
     pub(super) fn needs_rows(&mut self) -> bool {
         if self.is_closed {
             return false;

@@ -1,4 +1,4 @@
-//! Parts of an inbox for classes of senders. `admission` says who gets which.
+//! Inbox limits per sender class. The `admission` module assigns senders to classes.
 
 use std::sync::atomic::Ordering;
 
@@ -7,51 +7,53 @@ use storage::LogId;
 
 use super::{DeferredQueue, Delivery, INBOX_BYTES_OWN, Inbox, State};
 
-/// Fill of an inbox that has all the stanzas, or all the bytes, that it can take.
+/// Fixed-point fill level of an inbox that has reached its stanza limit or its byte limit.
 const FULL: u64 = 1 << 24;
-/// Unit of a [`Part`], and the share of one sender in a crowded inbox.
+/// One 32nd of an inbox: the unit of a [`Part`], and each sender's quota while the inbox is congested.
 const STEP: u64 = FULL / 32;
-/// Maximum number of senders whose shares are remembered.
+/// Maximum number of senders whose quota usage is tracked.
 const SHARES_MAX: usize = 256;
-/// Fill from which stored messages of strangers wait in the log, in 32nds.
+/// Fill level, in 32nds, above which stored messages from strangers spill to the log.
 const STRANGERS_IN_MEMORY: u64 = 12;
-/// Maximum number of their rows that are remembered. The quota of stored messages usually allows fewer.
+/// Maximum number of rows tracked as coming from strangers. The storage quota is usually lower.
 const STRANGERS_ROWS_MAX: usize = 4096;
 
-/// Room for a class of senders, in 32nds of the inbox.
+/// The fill limits for a class of senders, in 32nds of the inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Part {
-    /// Fill up to which any of them may add anything. Above it, each may add one 32nd.
+    /// Fill level up to which senders are unrestricted. Above it, each sender may add one 32nd.
     pub(crate) free: u64,
-    /// Fill from which none of them may add anything.
+    /// Fill level above which all senders in the class are rejected.
     pub(crate) max: u64,
 }
 
 impl Inbox {
-    /// Whether there is room for anybody's stanza of this size in bytes. Takes no lock.
+    /// Returns whether a stanza of size `bytes` can be admitted regardless of its sender. Lock-free.
     pub fn is_nearly_empty(&self, bytes: usize) -> bool {
         let stanzas = self.state.stanzas.load(Ordering::Relaxed);
         let bytes = bytes + self.state.bytes.load(Ordering::Relaxed);
         stanzas == 0 || stanzas < self.capacity / 8 && bytes < INBOX_BYTES_OWN / 8
     }
 
-    /// Whether a stanza of this size in bytes would exceed what is free for a class of senders.
+    /// Returns whether a stanza of size `bytes` would exceed a sender class's soft limit.
     pub(crate) fn is_crowded(&self, part: Part, bytes: usize) -> bool {
         self.state.lock().fill_with(bytes, self.capacity) > part.free * STEP
     }
 
-    /// Whether seven eighths of the stanzas that may wait do so, without the messages that wait in the log.
+    /// Returns whether the inbox has reached seven eighths of its stanza capacity, not counting messages spilled to the
+    /// log.
     #[must_use]
     pub fn has_too_many(&self) -> bool {
         self.state.lock().stanzas() >= self.capacity / 8 * 7
     }
 
-    /// Whether this row waits for the session, and is a message of a stranger.
+    /// Returns whether `row` is a queued message from a stranger.
     pub(crate) fn is_of_stranger(&self, row: LogId) -> bool {
         self.state.lock().strangers_rows.contains(&row)
     }
 
-    /// Counts a stanza of this size in bytes for a sender, who is known by a hash. The error is the bound without room.
+    /// Charges a stanza of size `bytes` to the sender identified by the hash `sender`. The error indicates which limit
+    /// was hit.
     pub(crate) fn admit(&self, part: Part, sender: u64, bytes: usize) -> Result<(), Full> {
         let mut state = self.state.lock();
         let fill = state.fill_with(bytes, self.capacity);
@@ -62,6 +64,7 @@ impl Inbox {
         if fill > part.max * STEP {
             return Err(Full::Total);
         }
+
         if state.shares.len() >= SHARES_MAX {
             state.shares.clear();
         }
@@ -76,15 +79,15 @@ impl Inbox {
 }
 
 impl State {
-    /// Number of the stanzas that wait. Messages that wait in the log do not count.
+    /// Returns the number of stanzas in memory, which excludes messages spilled to the log.
     pub(super) fn stanzas(&self) -> usize {
         let deferred = [&self.deferred_direct, &self.deferred_remote];
         let deferred = deferred.into_iter().flatten().map(DeferredQueue::stanzas);
         self.queue.len() + self.overflow.stanzas() + self.held.queue.stanzas() + deferred.sum::<usize>()
     }
 
-    /// Whether a message should wait in the log, behind the queue. The last eighth of the inbox stays free for stanzas
-    /// that cannot wait there, and much more if the message is from a stranger.
+    /// Returns whether a stored message should spill to the log instead of entering the queue. The last eighth of the
+    /// inbox is reserved for stanzas that cannot spill, and messages from strangers spill much sooner.
     pub(super) fn is_for_log(&self, message: &Delivery, capacity: usize) -> bool {
         if message.log_id.is_none() || self.queue.is_empty() {
             return false;
@@ -95,16 +98,17 @@ impl State {
             || message.is_of_stranger && self.fill_with(bytes, capacity) > STRANGERS_IN_MEMORY * STEP
     }
 
-    /// Remembers the row of a message if it is from a stranger.
+    /// Records the message's row if it comes from a stranger.
     pub(super) fn note_stranger(&mut self, message: &Delivery) {
-        self.strangers_rows
-            .extend(message.log_id.filter(|_| message.is_of_stranger));
+        if message.is_of_stranger {
+        self.strangers_rows.extend(message.log_id);
+        }
         if self.strangers_rows.len() > STRANGERS_ROWS_MAX {
             self.strangers_rows.pop_first();
         }
     }
 
-    /// Fill with one more stanza of this size in bytes.
+    /// Returns the fill level after adding a stanza of size `bytes`.
     fn fill_with(&self, bytes: usize, capacity: usize) -> u64 {
         ratio(self.stanzas() + 1, capacity).max(ratio(self.bytes() + bytes, self.bytes_max()))
     }

@@ -1,20 +1,22 @@
-//! Long answers, such as a page of an archive. They wait until the client has taken what it got before.
+//! Backpressure for large responses such as archive pages, which wait until the client has consumed earlier stanzas.
 
 use tokio::sync::{MutexGuard, SemaphorePermit};
 
 use super::{INBOX_BYTES_MAX, Inbox, State};
 
-/// Size of the requests whose long answers may wait for one session, in KiB. Each counts as at least one, so this is also
-/// their maximum number. A client may ask all of its chat rooms at once.
+/// Total size in KiB of one session's requests that may be waiting to send a large response. Each counts as at least 1
+/// KiB, so this also bounds their number. It is high because a client may query all its rooms concurrently.
 pub(super) const REQUESTS_KIB_MAX: u32 = 1000;
 
-/// Permit to queue a long answer. The next one waits until this is dropped.
+/// A permit to queue one large response. The next response waits until it is dropped.
 pub type InboxPermit<'a> = (SemaphorePermit<'a>, MutexGuard<'a, ()>);
 
 impl Inbox {
-    /// Waits until there is room for a long answer, or until the session ends. Long answers come one after another,
-    /// because together they would not fit. `request_bytes` is the size of the request, which stays in memory meanwhile.
-    /// Returns `None` at once if too many or too large requests wait.
+    /// Waits until a large response fits or the session ends. Large responses are serialized, because several would not
+    /// fit together.
+    ///
+    /// `request_bytes` is the size of the request, which stays in memory during the wait. Returns `None` immediately if
+    /// the budget for waiting requests is exhausted.
     pub async fn reserve_answer(&self, request_bytes: usize) -> Option<InboxPermit<'_>> {
         let waiting = self.waiting_answers.try_acquire_many(permits(request_bytes)).ok()?;
         let lock = self.answering.lock().await;
@@ -35,14 +37,15 @@ impl Inbox {
         }
     }
 
-    /// Ends all calls of [`Self::until_half_empty`], because nobody reads the inbox any more.
+    /// Unblocks all callers of [`Self::until_half_empty`], because the inbox will no longer be read.
     pub(crate) fn set_ending(&self) {
         self.state.lock().is_ending = true;
         self.taken.notify_waiters();
     }
 }
 
-/// Permits for a request of this size. One that is larger than the maximum can wait alone.
+/// Returns the number of permits that a request needs. It is capped, so that an oversized request can still wait on its
+/// own.
 fn permits(request_bytes: usize) -> u32 {
     let kib = u32::try_from(request_bytes.div_ceil(1024)).unwrap_or(u32::MAX);
     kib.clamp(1, REQUESTS_KIB_MAX)

@@ -1,12 +1,12 @@
-//! Deferring of messages that come from other nodes, so that they stay in order.
+//! Defers stanzas during cross-node delivery and session transfers, to preserve their order.
 
 use storage::LogId;
 
 use super::{DeferredQueue, Delivery, Inbox, Refused, Remaining, Waiting, held::must_keep_order, wake};
 
 impl Inbox {
-    /// Creates the inbox of a session that is being transferred to this node. Stanzas of [`Inbox::push`] wait until
-    /// [`Inbox::release_direct`]. Those of [`Inbox::push_transferred`] come first.
+    /// Creates the inbox for a session that is being transferred to this node. Stanzas passed to [`Inbox::push`] are
+    /// deferred until [`Inbox::release_direct`], so that those passed to [`Inbox::push_transferred`] come first.
     pub(crate) fn for_transfer(capacity: usize, remaining: Remaining) -> Self {
         let inbox = Self::new(capacity);
         inbox.state.lock().deferred_direct = Some(DeferredQueue::default());
@@ -14,7 +14,7 @@ impl Inbox {
         inbox
     }
 
-    /// Queues a stanza from another node. A message is deferred while older rows have to be replayed first.
+    /// Queues a stanza from a peer. Messages are deferred while older rows still have to be replayed.
     pub(crate) fn push_remote(&self, delivery: Delivery) -> Result<(), Refused> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -23,9 +23,9 @@ impl Inbox {
         let space = state.free_space(self.capacity);
         match &mut state.deferred_remote {
             Some(deferred_remote) if must_keep_order(&delivery.stanza) => {
-                let refused = deferred_remote.put(delivery, space);
+                let result = deferred_remote.put(delivery, space);
                 drop(state);
-                refused.or_else(|delivery| self.evict(delivery))
+                result.or_else(|delivery| self.evict(delivery))
             }
             _ => {
                 drop(state);
@@ -34,12 +34,12 @@ impl Inbox {
         }
     }
 
-    /// Defers all further messages from other nodes until [`Inbox::release_deferred`].
+    /// Defers all further messages from peers until [`Inbox::release_deferred`].
     pub(crate) fn defer_remote(&self) {
         self.state.lock().deferred_remote.get_or_insert_default();
     }
 
-    /// Queues the deferred messages from other nodes, and stops deferring.
+    /// Queues the deferred messages from peers and stops deferring.
     pub(crate) fn release_deferred(&self) {
         let mut state = self.state.lock();
         let Some(deferred_remote) = state.deferred_remote.take() else {
@@ -56,8 +56,8 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Queues the deferred stanzas up to this row. Called when the replay has reached the row, and before later rows
-    /// are queued.
+    /// Queues the held and deferred stanzas up to `row`. Call this when a replay reaches that row, before queuing later
+    /// rows.
     pub fn replayed_up_to(&self, row: LogId) {
         let mut state = self.state.lock();
         let mut waiting = state.held.queue.take_up_to(row);
@@ -80,9 +80,11 @@ impl Inbox {
         self.state.lock().deferred_remote.is_some()
     }
 
-    /// Queues a stanza that the old node of a transferred session has forwarded. There is no limit: the old node's
-    /// inbox had one. With `is_held`, the message has waited there for stored ones. Later messages wait behind it, also
-    /// if the old node has read the stored ones in the meantime.
+    /// Queues a stanza forwarded by a transferred session's old node. No limit applies, because the old inbox already
+    /// enforced one.
+    ///
+    /// `is_held` means that the old node was holding the message for a replay. Later messages queue up after it, even
+    /// if the old node has completed that replay since.
     ///
     /// # Errors
     /// Returns the entry if the session has ended.
@@ -102,7 +104,7 @@ impl Inbox {
         Ok(())
     }
 
-    /// Queues the direct stanzas: the old node has forwarded everything.
+    /// Queues the stanzas deferred during a transfer. Called once the old node has forwarded everything.
     pub(crate) fn release_direct(&self) {
         let mut state = self.state.lock();
         let Some(deferred_direct) = state.deferred_direct.take() else {

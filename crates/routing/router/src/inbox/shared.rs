@@ -1,5 +1,5 @@
-//! Memory that the inboxes of one account share. So an account with many sessions cannot fill the server's memory, and
-//! none of its sessions takes the place of another.
+//! The memory budget shared by an account's inboxes. It stops an account with many sessions from exhausting the node's
+//! memory, while guaranteeing each session a minimum.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -13,32 +13,32 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::{INBOX_BYTES_MAX, Inbox, State};
 
-/// Size of the stanzas that may always wait for a session, in bytes.
+/// Inbox capacity in bytes that is guaranteed to every session.
 pub const INBOX_BYTES_OWN: usize = 1 << 20;
-/// Size of all further stanzas that may wait for the sessions of one account, in bytes. Enough to fill two inboxes.
+/// Additional capacity in bytes shared by an account's sessions. Enough to fill two inboxes.
 pub const INBOX_BYTES_SHARED: usize = 2 * (INBOX_BYTES_MAX - INBOX_BYTES_OWN);
-/// Free space that a long answer needs: a page of an archive, its last message, which may be long, and a few others.
+/// Free space required for a large response: an archive page, its possibly long last message, and a few other stanzas.
 const ANSWER_BYTES: usize = INBOX_BYTES_OWN / 8 * 7;
 
-/// Part of the shared bytes that one inbox uses. Dropping this value gives them back.
+/// One inbox's reservation from the shared budget, released on drop.
 #[derive(Debug, Default)]
 pub(super) struct SharedPart {
-    /// Shared bytes that all inboxes of the account use.
+    /// Total shared bytes used by the account's inboxes.
     account: Arc<AtomicUsize>,
     used: usize,
 }
 
 impl SharedPart {
-    /// Shared bytes that this inbox may use. Others may take them at the same moment, so a few stanzas may exceed the
-    /// limit.
+    /// Returns the shared bytes available to this inbox. This races with other inboxes, so the limit can be exceeded by
+    /// a few stanzas.
     fn max(&self) -> usize {
         (INBOX_BYTES_SHARED + self.used).saturating_sub(self.account.load(Ordering::Relaxed))
     }
 
-    /// Most inboxes need no shared bytes, and so do not write to the account's counter.
+    /// Updates the reservation. Most inboxes use no shared bytes, and so never write to the account's counter.
     fn set_used(&mut self, used: usize) {
         if used != self.used {
-            // The addition wraps around when the number becomes smaller.
+            // Wrapping arithmetic lets the same addition handle a decrease.
             self.account.fetch_add(used.wrapping_sub(self.used), Ordering::Relaxed);
             self.used = used;
         }
@@ -51,12 +51,13 @@ impl Drop for SharedPart {
     }
 }
 
-/// Lock of an inbox's state. Each release updates the account's counter, and the numbers that need no lock.
+/// A mutex around the inbox state. Unlocking it updates the account's counter and the lock-free gauges below.
 #[derive(Debug, Default)]
 pub(super) struct StateLock {
     state: Mutex<State>,
-    /// Number of the stanzas that wait, and their size in bytes. The number is the highest one while the queue overflows.
+    /// Number of queued stanzas, or `usize::MAX` while the queue is overflowing.
     pub(super) stanzas: AtomicUsize,
+    /// Total size of the queued stanzas.
     pub(super) bytes: AtomicUsize,
 }
 
@@ -66,7 +67,7 @@ impl StateLock {
     }
 }
 
-/// Locked state of an inbox.
+/// Guard for the inbox state, which updates the counters on drop.
 pub(super) struct StateGuard<'a>(MutexGuard<'a, State>, &'a StateLock);
 
 impl Deref for StateGuard<'_> {
@@ -98,7 +99,7 @@ impl Drop for StateGuard<'_> {
 }
 
 impl Inbox {
-    /// Shares memory with the other inboxes of an account. `account` counts the shared bytes that they use.
+    /// Attaches the inbox to an account's shared budget, whose usage is counted in `account`.
     #[must_use]
     pub(crate) fn sharing(self, account: &Arc<AtomicUsize>) -> Self {
         self.state.lock().shared = SharedPart {
@@ -110,12 +111,12 @@ impl Inbox {
 }
 
 impl State {
-    /// Size of the stanzas that may wait for the session now, in bytes.
+    /// Returns the inbox's current byte limit.
     pub(super) fn bytes_max(&self) -> usize {
         INBOX_BYTES_MAX.min(INBOX_BYTES_OWN + self.shared.max())
     }
 
-    /// Whether a long answer fits.
+    /// Returns whether a large response fits.
     pub(super) fn has_space_for_answer(&self) -> bool {
         self.bytes() + ANSWER_BYTES <= self.bytes_max()
     }

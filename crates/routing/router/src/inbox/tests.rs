@@ -22,7 +22,7 @@ fn long(id: &str, bytes: usize) -> Stanza {
     Stanza::message(MessageType::Chat).id(id).child(&body)
 }
 
-/// A stanza of more than a quarter of the limit, in the message log if `number` is positive.
+/// Builds a delivery just over a quarter of the byte limit. It has a row if `number` is positive.
 fn large(number: i64) -> Delivery {
     let stanza = long(&number.to_string(), INBOX_BYTES_MAX / 4);
     match number {
@@ -31,7 +31,7 @@ fn large(number: i64) -> Delivery {
     }
 }
 
-/// IDs of the stanzas. An entry that is only a row has a dot before its number.
+/// Returns the stanza IDs. Row references are rendered as a dot followed by the row ID.
 fn ids(waiting: VecDeque<Waiting>) -> Vec<String> {
     let id = |one| match one {
         Waiting::Whole(delivery) => delivery.stanza.id.unwrap().to_string(),
@@ -40,7 +40,7 @@ fn ids(waiting: VecDeque<Waiting>) -> Vec<String> {
     waiting.into_iter().map(id).collect()
 }
 
-/// Stanzas that the session takes, and whether more rows must be read from the log.
+/// Polls the inbox until it is drained. Returns the stanza IDs and whether rows must be read from the log.
 fn taken(inbox: &Inbox) -> (Vec<String>, bool) {
     let (mut cx, mut buffer) = (Context::from_waker(Waker::noop()), VecDeque::new());
     let mut taken = VecDeque::new();
@@ -65,7 +65,7 @@ fn read_large(rows: RangeInclusive<i64>) -> HashMap<LogId, Stanza> {
         .collect()
 }
 
-/// An empty inbox, and two others of the same account that are full.
+/// Returns an empty inbox, and two full ones that share its account's budget.
 fn inbox_beside_full_ones() -> (Inbox, Vec<Inbox>) {
     let account = Arc::default();
     let others: Vec<_> = (0..2).map(|_| Inbox::new(100).sharing(&account)).collect();
@@ -89,7 +89,7 @@ fn rows_beyond_the_capacity_are_read_from_the_log_in_order() {
     inbox.push(delivery("5")).unwrap();
     inbox.push(row(6)).unwrap();
     assert_eq!(inbox.waiting(), 4);
-    assert_eq!(taken(&inbox), (vec![], false), "they are being read");
+    assert_eq!(taken(&inbox), (vec![], false), "rows are already being read");
     assert_eq!(inbox.next_rows(3), [3, 4].map(LogId::from_raw));
     inbox.push(row(7)).unwrap();
     inbox.refill(read(&[3, 4]));
@@ -125,7 +125,7 @@ fn a_session_that_has_missed_a_row_is_closed() {
     inbox.refill(read(&[3]));
     inbox.close_after_gap();
     assert!(inbox.is_closed());
-    assert_eq!(ids(inbox.close_and_take()), [".2", ".3"], "they are given back");
+    assert_eq!(ids(inbox.close_and_take()), [".2", ".3"], "unread rows should be given back");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn near_the_size_limit_only_rows_are_kept() {
     for number in 1..=6 {
         inbox.push(large(number)).unwrap();
     }
-    // A stanza that cannot wait in the log still finds room.
+    // There is still space for a stanza that cannot spill to the log.
     inbox.push(delivery("x")).unwrap();
     assert_eq!(ids(inbox.take_parts().0), ["1", "2", "3", ".4", ".5", ".6", "x"]);
     assert_eq!(inbox.waiting_bytes(), 0);
@@ -304,7 +304,7 @@ fn the_session_takes_a_limited_size_at_once() {
     all.extend(taken(&inbox).0);
     assert!(
         all.into_iter().eq((0..1000).map(|number| number.to_string())),
-        "all come in order"
+        "all stanzas should arrive in order"
     );
 }
 
@@ -321,8 +321,8 @@ fn new_messages_wait_until_the_session_has_all_stored_ones() {
     inbox.set_remaining(Remaining::Rows(Some(LogId::from_raw(1))));
     inbox.release_messages();
     assert!(inbox.is_overflowing() && inbox.needs_next_page());
-    assert_eq!(taken(&inbox), (vec![], true), "the session asks for the next page");
-    assert_eq!(taken(&inbox), (vec![], false), "it asks once");
+    assert_eq!(taken(&inbox), (vec![], true), "the session should request the next page");
+    assert_eq!(taken(&inbox), (vec![], false), "the page should be requested only once");
     for number in [2, 8] {
         inbox.replayed_up_to(LogId::from_raw(number));
         inbox.push_stored(row(number)).unwrap();
@@ -345,10 +345,10 @@ fn new_messages_wait_only_once_for_a_silent_node() {
     inbox.stop_waiting_for_answer();
     assert_eq!(receives(2), ["1", "2"]);
     inbox.set_remaining(Remaining::Unknown);
-    assert_eq!(receives(3), ["3"], "the node is still silent");
+    assert_eq!(receives(3), ["3"], "the peer is still unresponsive");
     inbox.set_remaining(Remaining::Nothing);
     inbox.set_remaining(Remaining::Unknown);
-    assert_eq!(receives(4), [""; 0], "the node had answered");
+    assert_eq!(receives(4), [""; 0], "holding should resume after the peer responds");
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn held_messages_leave_room_for_large_ones_without_a_row() {
     for _ in 0..2 {
         inbox.push(large(0)).unwrap();
     }
-    assert_eq!(inbox.waiting_bytes(), 0, "the session cannot take them yet");
+    assert_eq!(inbox.waiting_bytes(), 0, "held messages should not be counted");
     assert!(matches!(inbox.push(large(0)), Err(Refused::Full(_))));
     assert_eq!(ids(inbox.close_and_take()), ["1", "2", ".3", ".4", "0", "0"]);
 }
@@ -429,7 +429,7 @@ fn held_messages_of_a_transferred_session_wait_on_the_new_node() {
 #[test]
 fn messages_forwarded_after_held_ones_do_not_overtake_them() {
     let inbox = Inbox::for_transfer(4, Remaining::Rows(None));
-    // The old node has read the stored messages after it had forwarded row 8, and then got row 9.
+    // The old node forwarded row 8, then replayed the stored messages, and then received row 9.
     for (number, is_held) in [(8, true), (5, false), (9, false)] {
         inbox.push_transferred(Waiting::Whole(row(number)), is_held).unwrap();
     }
@@ -499,13 +499,13 @@ async fn long_answers_come_one_after_another() {
     drop(first);
     assert!(
         second.as_mut().poll(&mut cx).is_pending(),
-        "the first one is still there"
+        "the first response is still queued"
     );
     taken(&inbox);
     assert!(second.await.is_some());
 }
 
-/// A request may be much larger than its answer.
+/// A request can be much larger than its response.
 #[tokio::test]
 async fn requests_whose_answers_wait_are_limited_in_number_and_size() {
     let max = permit::REQUESTS_KIB_MAX as usize;

@@ -1,15 +1,15 @@
-//! Order between messages that wait in the log and messages that are sent directly.
+//! Keeps directly forwarded messages from overtaking older messages that are waiting in the log.
 //!
-//! A node may see no session of an account and leave a message in the log. If it sees a session when the next message
-//! comes, it sends that one directly. [`Frame::Deliver`](super::frame::Frame::Deliver) then names the row that waits.
-//! The session's node proceeds as follows:
+//! A node that sees no session for an account leaves a message in the log. If a session has appeared by the time the
+//! next message arrives, the node forwards that one directly, and the [`Frame::Deliver`](super::frame::Frame::Deliver)
+//! references the waiting row. The session's node then:
 //!
-//! 1. It notes the row as *required*, and defers all messages from other nodes in the session's inbox.
-//! 2. It asks the other node repeatedly, until the row is written.
-//! 3. It replays the log, and then releases the deferred stanzas.
+//! 1. Marks the row as *required*, and defers all messages from peers in the session's inbox.
+//! 2. Polls the sending node until the row is committed.
+//! 3. Replays the log and releases the deferred messages.
 //!
-//! So messages stay in order when a client comes online at that moment. The same holds when a node rejoins its cluster
-//! with sessions that the others believed lost.
+//! This preserves ordering when a client comes online between two messages, and when a node rejoins the cluster with
+//! sessions that its peers considered lost.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,16 +21,16 @@ use tokio::time::Instant;
 use super::FlushStatus;
 use crate::{Delivery, Inbox, Refused, Replayer, Router, Session};
 
-/// Delay before another node is asked again whether it has written the row.
+/// Interval for polling a peer until it has committed the row.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Maximum time to defer stanzas while a database accepts no writes. It counts only while this node stays in its
-/// cluster: after joining, other nodes cannot say at first which rows are free.
+/// Maximum time to defer stanzas while a node cannot write to the database. Only uninterrupted cluster membership
+/// counts, because peers cannot report which rows are free immediately after a join.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time to defer stanzas while a node is alive but does not answer.
+/// Maximum time to defer stanzas while a peer is alive but unresponsive.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Rows of other nodes that a session must get before direct stanzas from there. A node's row IDs only grow, and it
-/// writes its rows in that order.
+/// The rows from peers that a session must receive before any directly forwarded messages. Relies on each node issuing
+/// increasing row IDs and committing them in order.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog(Mutex<State>);
 
@@ -38,17 +38,17 @@ pub(crate) struct Backlog(Mutex<State>);
 struct State {
     /// For each node, the last row up to which the log was replayed.
     seen: SmallVec<[LogId; 1]>,
-    /// Rows to replay, and whether their node has written them.
+    /// The rows to replay, each with whether its node has committed it.
     required: SmallVec<[(LogId, bool); 1]>,
-    /// A part of the log was sent, and the replay continues when the client has taken it.
+    /// Whether a replay is paused until the client consumes the current page.
     is_replay_pending: bool,
-    /// Time of the last write or replay, or of the first required row.
+    /// Time of the last commit or replay progress, or when the first row became required.
     last_progress_at: Option<Instant>,
-    /// According to the last answer, a database accepts no writes.
+    /// Whether the latest flush status reported that the database is not accepting writes.
     is_stuck: bool,
 }
 
-/// One reading of the log, with the required rows that it will find.
+/// A token for one read of the log, listing the required rows that the read covers.
 #[derive(Debug)]
 pub struct Replay(SmallVec<[LogId; 1]>);
 
@@ -69,7 +69,7 @@ impl State {
         self.is_stuck = false;
     }
 
-    /// Releases the deferred stanzas if no row is required any more.
+    /// Releases the deferred stanzas if no required rows remain.
     fn release_if_complete(&self, inbox: &Inbox) {
         if self.required.is_empty() {
             inbox.release_deferred();
@@ -78,8 +78,8 @@ impl State {
 }
 
 impl Backlog {
-    /// Defers stanzas from other nodes until this row is replayed. Returns true if the caller must fetch the row; false
-    /// if it was replayed or is being fetched.
+    /// Defers messages from peers until `row` is replayed. Returns `true` if the caller must fetch the row, or `false`
+    /// if it was already replayed or is being fetched.
     fn require(&self, row: LogId, inbox: &Inbox) -> bool {
         let mut state = self.0.lock();
         if state.has_seen(row) || state.required.iter().any(|(required, _)| *required == row) {
@@ -97,7 +97,7 @@ impl Backlog {
         self.0.lock().required.iter().any(|(required, _)| *required == row)
     }
 
-    /// Notes that the row is written: a replay that begins later finds it, unless it was deleted.
+    /// Marks a row as committed, so that any later replay will find it unless it was deleted.
     fn mark_written(&self, row: LogId) {
         let mut state = self.0.lock();
         let required = state.required.iter_mut().filter(|(required, _)| *required == row);
@@ -120,21 +120,21 @@ impl Backlog {
         }
     }
 
-    /// Whether the required rows may still arrive.
+    /// Returns whether it is still worth waiting for the required rows.
     fn may_progress(&self) -> bool {
         let state = self.0.lock();
         let timeout = if state.is_stuck { STUCK_TIMEOUT } else { SILENT_TIMEOUT };
         state.is_replay_pending || state.last_progress_at.is_some_and(|at| at.elapsed() < timeout)
     }
 
-    /// Notes that the log is read after this row; `None`: from its beginning.
+    /// Starts a replay of the rows following `after`, or of the whole log if `None`.
     fn begin_replay(&self, after: Option<LogId>) -> Replay {
         let state = self.0.lock();
         let is_found = |(row, is_written): &&(LogId, bool)| *is_written && after.is_none_or(|after| *row > after);
         Replay(state.required.iter().filter(is_found).map(|(row, _)| *row).collect())
     }
 
-    /// Notes that the log was replayed up to this row; `None`: to its end.
+    /// Records that the log was replayed through `up_to`, or to its end if `None`.
     fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>, inbox: &Inbox) {
         let mut state = self.0.lock();
         state.record_progress();
@@ -148,36 +148,37 @@ impl Backlog {
 }
 
 impl Session {
-    /// Notes that a replay of the log begins for this session, after this row (`None`: at the beginning of the log).
+    /// Records the start of a replay of the rows following `after`, or of the whole log if `None`.
     #[must_use]
     pub fn begin_replay(&self, after: Option<LogId>) -> Replay {
         self.backlog.begin_replay(after)
     }
 
-    /// Notes that the log was replayed up to this row (`None`: to its end), and that the locked rows are in the inbox.
+    /// Records that the log was replayed through `up_to` (to its end if `None`) and that the locked rows are in the
+    /// inbox.
     pub fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>) {
         self.backlog.replay_done_up_to(replay, up_to, &self.inbox);
     }
 
-    /// Notes the end of a replay. With `is_replay_pending`, it continues when the client has taken what it was sent.
+    /// Sets whether the replay will continue once the client has consumed the current page.
     pub(crate) fn set_replay_pending(&self, is_replay_pending: bool) {
         self.backlog.0.lock().is_replay_pending = is_replay_pending;
     }
 
-    /// Notes how far other nodes are with writing the required rows.
+    /// Records the progress that peers have made in committing the required rows.
     pub fn note_flush_status(&self, status: FlushStatus) {
         self.backlog.note_flush_status(status);
     }
 
-    /// Notes that this row is in the inbox, and that all earlier rows of its node were replayed.
+    /// Records that `row` is in the inbox and that all earlier rows from the same node have been replayed.
     pub fn mark_seen(&self, row: LogId) {
         self.backlog.0.lock().mark_seen(row);
     }
 }
 
 impl Replayer {
-    /// Queues a stanza from another node for a session. If `behind` names a row that waits in the log, that row is
-    /// replayed first.
+    /// Queues a stanza from a peer. If `behind` references a row that is waiting in the log, that row is replayed
+    /// first.
     pub(super) fn push_behind(
         &self,
         router: &Arc<Router>,
@@ -202,8 +203,8 @@ impl Replayer {
             let session = session.clone();
             async move {
                 if !router.replayer.replay_if_written(&router, node, row, &session).await {
-                    // Not through `ClusterState::spawn`: this task waits for other nodes, so `Router::settled` must not
-                    // wait for it.
+                    // Avoid `ClusterState::spawn`, because `Router::settled` must not block on a task that waits for
+                    // peers.
                     tokio::spawn(async move { router.replayer.retry_fetch(&router, node, row, &session).await });
                 }
             }
@@ -220,7 +221,7 @@ impl Replayer {
         });
     }
 
-    /// Replays the account's log if the other node has written this row. Returns false if it has not.
+    /// Replays the account's log if `node` has committed `row`, and returns `false` otherwise.
     async fn replay_if_written(&self, router: &Arc<Router>, node: u64, row: LogId, session: &Arc<Session>) -> bool {
         let status = self.forwarder.flush_status(vec![node]).await;
         session.note_flush_status(status);
@@ -242,7 +243,7 @@ impl Replayer {
         }
     }
 
-    /// Waits until this node has stayed in its cluster for `duration` without joining again.
+    /// Waits until this node has been a cluster member for `duration` without rejoining.
     async fn wait_for_stable_membership(&self, duration: Duration) {
         loop {
             let me = self.cluster_state.me();
@@ -259,7 +260,7 @@ impl Replayer {
 mod tests {
     use super::*;
 
-    /// Row with this number, written by `node`.
+    /// Builds the ID of the row that `node` wrote with this sequence number.
     fn row(node: i64, number: i64) -> LogId {
         LogId::from_raw(number << 12 | node)
     }
@@ -268,7 +269,7 @@ mod tests {
     fn required_row_is_fetched_once() {
         let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
         assert!(backlog.require(row(1, 5), &inbox));
-        assert!(!backlog.require(row(1, 5), &inbox), "it is being fetched");
+        assert!(!backlog.require(row(1, 5), &inbox), "the row is already being fetched");
         backlog.mark_written(row(1, 5));
         backlog.replay_done_up_to(&backlog.begin_replay(None), None, &inbox);
         for (required, is_new) in [
@@ -330,7 +331,7 @@ mod tests {
             ("read", SILENT_TIMEOUT, &|| {
                 backlog.replay_done_up_to(&backlog.begin_replay(None), Some(row(1, 1)), &inbox);
             }),
-            ("written by a node that says nothing more", SILENT_TIMEOUT, &|| {
+            ("written by a node that then went silent", SILENT_TIMEOUT, &|| {
                 backlog.note_flush_status(FlushStatus::All);
                 backlog.note_flush_status(FlushStatus::Unknown);
             }),
@@ -342,9 +343,9 @@ mod tests {
         for (what, timeout, happens) in signs {
             happens();
             tokio::time::advance(timeout - Duration::from_millis(1)).await;
-            assert!(backlog.may_progress(), "something was {what}");
+            assert!(backlog.may_progress(), "should keep waiting after a row was {what}");
             tokio::time::advance(Duration::from_millis(1)).await;
-            assert!(!backlog.may_progress(), "nothing more was {what}");
+            assert!(!backlog.may_progress(), "should time out after a row was {what}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Presence and feature messages for sessions on other nodes. Each node gets them once.
+//! Fans out presence and feature messages to sessions on peers, sending one copy per node.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -8,8 +8,8 @@ use super::frame::{self, ADDRESSES_MAX, Frame};
 use crate::{Account, Flow, Forwarder, Router, presence};
 
 impl Router {
-    /// Sends presence to many addresses. Each node with sessions of theirs gets it once, with the list of addresses.
-    /// Services and other servers get it from this node.
+    /// Sends presence to many JIDs. Each peer with matching sessions receives one copy along with the recipient list.
+    /// Presence for services and remote servers is routed from this node.
     pub async fn broadcast_presence(self: &Arc<Self>, presence: &Stanza, to: impl IntoIterator<Item = Jid> + Send) {
         let to: Vec<Jid> = to.into_iter().collect();
         self.forwarder.send_presence_to_nodes(presence, &to);
@@ -33,7 +33,7 @@ impl Router {
 }
 
 impl Forwarder {
-    /// Like [`Router::broadcast_presence`], for sessions on other nodes only.
+    /// Like [`Router::broadcast_presence`], but only for sessions on peers.
     pub(crate) fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
         if self.cluster_state.remote_sessions.len() == 0 {
             return;
@@ -49,7 +49,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends presence to addresses with sessions on one node.
+    /// Sends presence to the recipients' sessions on `node`.
     pub(crate) fn send_presence(&self, node: u64, to: &[Jid], presence: &Stanza) {
         let is_available = |from: &Jid| {
             self.directory
@@ -71,15 +71,17 @@ impl Forwarder {
         }
     }
 
-    /// Slows down the client that has sent a stanza, if it is at this node.
+    /// Throttles the stanza's sender if it is a session on this node.
     pub(crate) fn throttle_author(&self, stanza: &Stanza, pause: Duration) {
-        let from = stanza.from.as_ref().filter(|_| !pause.is_zero());
-        if let Some(session) = from.and_then(|from| self.directory.find(from)) {
+        if !pause.is_zero()
+        && let Some(from) = &stanza.from
+        && let Some(session) = self.directory.find(from)
+        {
             session.throttle(pause);
         }
     }
 
-    /// Sends a message to the same feature on the nodes that have sessions of these accounts. Each node gets it once.
+    /// Sends a message once to the same feature on every peer where one of `accounts` has a session.
     pub(crate) fn send_to_nodes<'a>(
         &self,
         feature: &str,
@@ -108,7 +110,8 @@ impl Forwarder {
         }
     }
 
-    /// Sends a message about an account to the same feature on one node, even if it no longer has a session there.
+    /// Sends a message about an account to the same feature on `node`, even if the account no longer has a session
+    /// there.
     pub fn send_feature_message(&self, node: u64, feature: &str, account: &Jid, stanza: &Stanza) {
         let stanza = frame::bytes(stanza);
         let frame = Frame::FeatureMessage {
@@ -119,8 +122,8 @@ impl Forwarder {
         self.cluster_state.send(node, &frame);
     }
 
-    /// Tells all other nodes to replay the account's log, once the new rows are written. A node without known sessions
-    /// of the account is included: a new session there may have read the log before the commit.
+    /// Asks all peers to replay the account's log once the new rows are committed. This includes peers with no known
+    /// session for the account, because a new session there may have read the log before the commit.
     pub fn notify_waiting(&self, account: &Account) {
         let cluster_state = &self.cluster_state;
         if cluster_state.is_standalone() {

@@ -1,4 +1,4 @@
-//! State that the router shares with its cluster code. The peers can be replaced while the server runs.
+//! State shared between the router and its cluster code. The `Peers` implementation can be replaced at runtime.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -24,15 +24,15 @@ use super::{
 };
 use crate::Account;
 
-/// Delay before frames are sent again to a node that is behind.
+/// Delay before retrying frames for a backlogged peer.
 const RESEND_DELAY: Duration = Duration::from_millis(50);
-/// Interval between checks whether the message log can be written again.
+/// Interval for checking whether the message log is writable again.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause that a link asks for when three quarters of it are full. Delayed frames wait from then on. A slow commit releases
-/// thousands of them at once, and they would leave no room for stanzas.
+/// The pause that a link requests when it is three quarters full. Delayed frames back off at this point, because a slow
+/// commit releases thousands of them in a burst that would crowd out stanzas.
 const CROWDED_PAUSE: Duration = Duration::from_millis(500);
 
-/// Peers, their sessions, and work in progress for them.
+/// This node's view of its peers and their sessions, plus its outstanding background work.
 pub struct ClusterState {
     peers: ArcSwap<Arc<dyn Peers>>,
     /// Number of times that `peers` was replaced.
@@ -44,26 +44,29 @@ pub struct ClusterState {
     /// Sessions on other nodes.
     pub(crate) remote_sessions: RemoteSessions,
     pub(super) storage: Storage,
-    /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
+    /// Frames to send after the next message log commit. Bounded by the number of rows in flight, since each row
+    /// appears once.
     after_commit: Mutex<Vec<DelayedFrame>>,
-    /// [`Frame::MessagesWaiting`] frames, by node, that were sent while the log could not be written. At most one per
-    /// account and node.
+    /// [`Frame::MessagesWaiting`] frames that were sent while the log was unwritable, with their destinations. At most
+    /// one per account and node.
     premature: Mutex<HashSet<(u64, Bytes)>>,
-    /// Blocked rows that no task has picked up for their second deletion yet (`late_acks`).
+    /// Blocked rows that are waiting for a task to delete them a second time. See `late_acks`.
     pub(super) late_acks: Arc<Mutex<Vec<Acknowledged>>>,
-    /// Nodes whose links are crowded, each with the time of the next attempt to send a delayed frame.
+    /// For each peer with a congested link, the time at which to retry delayed frames.
     crowded_until: Mutex<HashMap<u64, Instant>>,
+    /// Number of live `WorkGuard`s.
     busy: AtomicUsize,
+    /// Notified when `busy` drops to zero.
     idle: Notify,
 }
 
-/// Frame that is sent after the next commit.
+/// A frame to send after the next commit.
 struct DelayedFrame {
     node: u64,
     frame: Bytes,
-    /// Row whose acknowledgement the frame reports.
+    /// The row whose ack the frame reports, if any.
     acknowledged: Option<Acknowledged>,
-    /// Whether the frame tells its receiver to read new rows.
+    /// Whether the frame asks its receiver to read new rows.
     announces_rows: bool,
 }
 
@@ -85,7 +88,7 @@ impl ClusterState {
         })
     }
 
-    /// The current cluster membership.
+    /// Returns the current cluster membership.
     pub fn peers(&self) -> Arc<dyn Peers> {
         Arc::clone(&self.peers.load())
     }
@@ -98,18 +101,18 @@ impl ClusterState {
         replaced
     }
 
-    /// Whether the peers are still those of this replacement.
+    /// Returns whether the peers are unchanged since the call to `replace` that returned `replaced`.
     pub(crate) fn is_current(&self, replaced: u64) -> bool {
         self.replaced.load(Ordering::Acquire) == replaced
     }
 
-    /// Guard to hold between the lookup of an account's sessions and the sending of a stanza to them. The holder must
-    /// not wait for anything. A standalone server needs no guard.
+    /// Returns the guard to hold from looking up an account's sessions until the stanza is sent to them. The holder
+    /// must not block or await. Returns `None` on a standalone node, which needs no guard.
     pub(crate) fn routing_guard(&self, bare: &str) -> Option<RwLockReadGuard<'_, ()>> {
         (!self.is_standalone()).then(|| self.remote_sessions.routing_guard(bare))
     }
 
-    /// Whether this server is in no cluster.
+    /// Returns whether this node is running without a cluster.
     pub fn is_standalone(&self) -> bool {
         self.peers.load().is_standalone()
     }
@@ -118,7 +121,7 @@ impl ClusterState {
         self.peers.load().is_active() && !self.is_resyncing()
     }
 
-    /// Keeps this node inactive, whatever its peers say, until the returned value is dropped.
+    /// Keeps this node inactive, regardless of its membership state, until the returned guard is dropped.
     pub(super) fn fence_for_resync(&self) -> ResyncFence<'_> {
         self.resync_fences.fetch_add(1, Ordering::AcqRel);
         ResyncFence(self)
@@ -128,7 +131,7 @@ impl ClusterState {
         self.resync_fences.load(Ordering::Acquire) > 0
     }
 
-    /// Waits until this node is active again, through whatever peers it has then.
+    /// Waits until this node is active, even if the peers are replaced in the meantime.
     pub(crate) async fn until_active(&self) {
         loop {
             let on_replaced = self.on_replaced.notified();
@@ -146,7 +149,7 @@ impl ClusterState {
         self.peers.load().me()
     }
 
-    /// Nodes with sessions of the account, without duplicates.
+    /// Returns the distinct peers on which the account has sessions.
     pub fn nodes_of(&self, account: &Jid) -> Vec<u64> {
         let mut nodes: Vec<u64> = self
             .remote_sessions
@@ -159,13 +162,14 @@ impl ClusterState {
         nodes
     }
 
-    /// Sends a frame that is not needed if the node is gone. Returns how long the client that has caused it should pause.
+    /// Sends a frame that can safely be dropped if the peer is gone. Returns how long to throttle the client that
+    /// caused it.
     pub(crate) fn send(&self, node: u64, frame: &Frame<'_>) -> Duration {
         // If the node is gone, so are the sessions that the frame is about.
         self.peers.load().send(node, frame::encode(frame)).unwrap_or_default()
     }
 
-    /// Sends a frame to all other nodes.
+    /// Sends a frame to all peers.
     pub(crate) fn send_all(&self, frame: &Frame<'_>) {
         let peers = self.peers.load();
         if peers.is_standalone() {
@@ -177,8 +181,8 @@ impl ClusterState {
         }
     }
 
-    /// Sends a frame after everything queued for the message log so far is written. So the receiver sees it when it
-    /// reads the log. One task sends all frames that have gathered.
+    /// Sends a frame once everything currently queued for the message log is committed, so that the receiver sees those
+    /// writes when it reads the log. Pending frames are sent in batches.
     pub(crate) fn send_after_commit(self: &Arc<Self>, node: u64, frame: &Frame<'_>) {
         self.send_later(DelayedFrame {
             node,
@@ -188,7 +192,7 @@ impl ClusterState {
         });
     }
 
-    /// Releases a row that the client of a local session has acknowledged, and notifies the nodes that sent it here.
+    /// Releases a row that a local session's client has acknowledged, and notifies the row's origins.
     pub(crate) fn release_acknowledged(self: &Arc<Self>, account: &Account, session: u64, row: LogId) {
         let stays_blocked = self.block_if_orphaned(account, row);
         for (node, generation) in account.in_flight().acknowledge(row, session) {
@@ -220,15 +224,16 @@ impl ClusterState {
     }
 
     async fn flush_and_send(self: &Arc<Self>) {
-        // The list is empty now, so the next frame starts a new task.
+        // Taking the list leaves it empty, so the next frame spawns a new task.
         let mut unsent = std::mem::take(&mut *self.after_commit.lock());
         if let Err(error) = self.storage.log().flush_messages().await {
-            tracing::warn!(target: "router", %error, "could not flush the message log before notifying other nodes");
+            tracing::warn!(target: "router", %error, "failed to flush message log before notifying peers");
             if error.is_transient() {
                 self.repeat_after_recovery(&unsent);
             }
         }
-        // Identical frames are sent once.
+
+        // Deduplicate identical frames.
         let mut seen = HashSet::new();
         unsent.retain(|delayed| seen.insert((delayed.node, delayed.frame.clone())));
         loop {
@@ -236,7 +241,7 @@ impl ClusterState {
             for delayed in unsent.extract_if(.., |delayed| self.send_delayed(&*peers, delayed)) {
                 delayed.acknowledged.iter().for_each(Acknowledged::release);
             }
-            // If the node is gone, drop the frame. If it is only slow, retry: without this frame it would wait forever.
+            // Drop frames for peers that are gone. Retry for slow peers, which would otherwise wait forever.
             let nodes = peers.nodes();
             let unreachable = unsent.extract_if(.., |delayed| !nodes.contains(&delayed.node));
             self.retry_acks(unreachable.filter_map(|delayed| delayed.acknowledged).collect());
@@ -283,7 +288,7 @@ impl ClusterState {
         });
     }
 
-    /// Returns false if the frame has to wait.
+    /// Tries to send a delayed frame, returning `false` if it must be retried later.
     fn send_delayed(&self, peers: &dyn Peers, delayed: &DelayedFrame) -> bool {
         let mut crowded_until = self.crowded_until.lock();
         crowded_until.retain(|_, until| Instant::now() < *until);
@@ -299,13 +304,13 @@ impl ClusterState {
         true
     }
 
-    /// Starts work that only [`crate::Router::settled`] waits for. It ends when the guard is dropped.
+    /// Returns a guard that keeps [`crate::Router::settled`] waiting until it is dropped.
     pub(crate) fn begin_work(self: &Arc<Self>) -> WorkGuard {
         self.busy.fetch_add(1, Ordering::AcqRel);
         WorkGuard(self.clone())
     }
 
-    /// Runs a task that only [`crate::Router::settled`] waits for.
+    /// Spawns a background task that [`crate::Router::settled`] waits for.
     pub fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
         let guard = self.begin_work();
         tokio::spawn(async move {
@@ -314,12 +319,12 @@ impl ClusterState {
         });
     }
 
-    /// Whether tasks for other nodes are running.
+    /// Returns whether any tracked background work is running.
     pub(crate) fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Acquire) > 0
     }
 
-    /// Waits until no task for other nodes is running.
+    /// Waits until all tracked background work has finished.
     pub(crate) async fn settled(&self) {
         loop {
             let idle = self.idle.notified();
@@ -343,8 +348,8 @@ impl Drop for ResyncFence<'_> {
     }
 }
 
-/// Work that [`Router::settled`](crate::Router::settled) waits for. It counts as finished when this is dropped, also
-/// after a panic.
+/// Tracks work that [`Router::settled`](crate::Router::settled) waits for. Dropping the guard, including during a
+/// panic, marks the work as finished.
 #[derive(Debug)]
 #[must_use = "the work counts as finished when this is dropped"]
 pub struct WorkGuard(Arc<ClusterState>);

@@ -1,5 +1,5 @@
-//! Waits until all messages that somebody has already received are in the database. Otherwise an archive could lack
-//! some.
+//! A cluster-wide write barrier for the message log. Without it, an archive query could miss messages that have already
+//! been delivered.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -11,37 +11,38 @@ use storage::{LogId, StorageError};
 use super::FlushStatus;
 use crate::Forwarder;
 
-/// Timeout for all nodes to write their messages.
+/// Time allowed for all nodes to commit their messages.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay before the nodes are asked again.
+/// Interval for polling peers.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Progress of the whole cluster with writing messages.
+/// Tracks how far the message log is known to be committed across the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct LogCompletion {
-    /// One task asks the other nodes, for all that wait.
+    /// Lets one task poll the peers on behalf of all waiters.
     asking: tokio::sync::Mutex<()>,
-    /// All messages up to this ID are written.
+    /// All messages up to this ID are committed.
     complete_up_to: AtomicI64,
 }
 
 impl Forwarder {
-    /// Waits until all messages that anybody has received or sent so far are in the message log, on any node. Later
-    /// messages get greater IDs.
+    /// Waits until every message sent or received so far, on any node, is committed to the message log. Later messages
+    /// get higher IDs.
     ///
     /// # Errors
-    /// If the database does not answer, or a live node does not.
+    /// Fails if the database or a live peer does not respond.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
         let (cluster_state, log) = (&self.cluster_state, self.storage.log());
         log.flush_messages().await?;
         if cluster_state.is_standalone() {
             return Ok(());
         }
+
         let (wanted, completion) = (log.next_id(), &self.log_completion);
         let complete = async {
-            let _one_at_a_time = completion.asking.lock().await;
+            let _guard = completion.asking.lock().await;
             while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < wanted {
-                // The nodes get a greater ID, so this one covers all callers that wait for the lock now.
+                // Peers are sent an even higher ID, so this round covers every caller currently waiting for the lock.
                 let up_to = log.next_id();
                 if self.flush_status(cluster_state.peers().nodes()).await == FlushStatus::All {
                     completion.complete_up_to.fetch_max(up_to.raw(), Ordering::AcqRel);
@@ -51,6 +52,6 @@ impl Forwarder {
             }
         };
         let completed = tokio::time::timeout(TIMEOUT, complete).await;
-        completed.map_err(|_| StorageError::timed_out("another server has not written its messages within 5 seconds"))
+        completed.map_err(|_| StorageError::timed_out("another node did not commit its messages within 5 seconds"))
     }
 }

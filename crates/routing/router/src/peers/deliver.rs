@@ -1,4 +1,4 @@
-//! Stanzas that other nodes send to sessions of this one.
+//! Delivers stanzas forwarded by peers to local sessions.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use super::{
 };
 use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
 
-/// Row of a stanza, and the row that must be delivered before it.
+/// A stanza's row in the message log, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
 pub(super) struct LogPosition {
     pub(super) row: Option<LogId>,
-    /// Row that waits in the log and must be delivered first.
+    /// A row waiting in the log that must be delivered first.
     pub(super) behind: Option<LogId>,
 }
 
-/// Sessions of one account that a stanza was sent to.
+/// The sessions that a forwarded stanza targets, all belonging to one account.
 pub(super) struct Addressed<'a> {
     pub(super) to: Vec<Target<'a>>,
-    /// Those that get copies.
+    /// The sessions that receive carbons.
     pub(super) carbons: Vec<Target<'a>>,
 }
 
 impl<'a> Addressed<'a> {
-    /// All of them, and whether they get copies.
+    /// Iterates over all targets, each with whether it receives a carbon.
     fn iter(&self) -> impl Iterator<Item = (&Target<'a>, bool)> {
         let to = self.to.iter().map(|target| (target, false));
         to.chain(self.carbons.iter().map(|target| (target, true)))
@@ -35,8 +35,8 @@ impl<'a> Addressed<'a> {
 }
 
 impl Inbound {
-    /// Delivers a stanza to sessions of one account. If none of them takes it, its row is given back, and a stanza
-    /// without a row is routed again.
+    /// Delivers a forwarded stanza to one account's sessions. If none accepts it, its row is given back to the sending
+    /// node, or the stanza is rerouted if it has no row.
     pub(super) async fn deliver(
         &self,
         router: &Arc<Router>,
@@ -67,6 +67,7 @@ impl Inbound {
             if let Some(inspection) = self.device_hooks.inspect_forwarded(&session, stanza) {
                 inspection.await;
             }
+
             let own = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
                 copy.clone().to(jid)
@@ -75,7 +76,7 @@ impl Inbound {
             };
             let trace = is_copy.then(|| self.tracer.trace_of(stanza));
             if self.deliver_to(router, node, &session, position, own, trace) {
-                // XEP-0280 §6.1: only the session's node knows whether an error answers a carbon-copied message.
+                // XEP-0280 §6.1: only the session's node knows whether an error refers to a carbon-copied message.
                 if !is_copy && hops == 0 && stanza.kind == Kind::Message(MessageType::Error) {
                     router.carbons.copy_error(router, &session, stanza);
                 }
@@ -84,8 +85,9 @@ impl Inbound {
                 self.device_hooks.recipient_gone(router, &session.jid, stanza);
             }
         }
+
         match (taken_by, position.row, account) {
-            // Sessions without a connection have copies only.
+            // Only disconnected sessions accepted the message. They keep copies, so the row itself is released.
             (Some(session), Some(row), _) if !session.account.in_flight().is_here(row) => {
                 self.forwarder
                     .notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
@@ -100,7 +102,7 @@ impl Inbound {
         }
     }
 
-    /// Queues a stanza for one session. Returns false if the session has ended.
+    /// Queues a stanza for one session. Returns `false` if the session has ended.
     fn deliver_to(
         &self,
         router: &Arc<Router>,
@@ -122,14 +124,14 @@ impl Inbound {
                 .push_behind(router, node, session, position.behind, delivery)
         };
         let is_taken = router.queue_watched(session, delivery, put).is_ok();
-        if let Some(row) = position.row.filter(|_| !is_taken) {
+        if !is_taken && let Some(row) = position.row {
             in_flight.give_back(row, session.generation);
         }
         is_taken
     }
 
-    /// Delivers copies of a message that another client has sent, or that waits for another client. They are in no log,
-    /// and nobody else needs them.
+    /// Delivers carbons of a sent message or an offline message. They have no row, and are dropped if their session is
+    /// gone.
     pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], copy: &[u8]) {
         let Some(copy) = frame::stanza(node, copy) else { return };
         let row = waiting_row(&copy);
@@ -145,7 +147,7 @@ impl Inbound {
         }
     }
 
-    /// Handles a request of a stranger, who has to know the session's full JID: see `iq`.
+    /// Handles an IQ request from a stranger, who must have learned the session's full JID legitimately. See `iq`.
     pub(super) async fn on_stranger_request(
         &self,
         router: &Arc<Router>,
@@ -175,7 +177,7 @@ impl Inbound {
         }
     }
 
-    /// Answers a stanza with an error. The next frame does not wait for that.
+    /// Bounces a stanza in the background, so that the next frame is not delayed.
     fn spawn_bounce(&self, router: &Arc<Router>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_refusal(stanza, error);
         if let Some(answer) = stanza.bounce(error) {
@@ -186,7 +188,7 @@ impl Inbound {
     }
 }
 
-/// A stanza with its row, if it has one.
+/// Creates a delivery for a stanza that may have a row.
 pub(super) fn delivery(stanza: Stanza, log_id: Option<LogId>) -> Delivery {
     match log_id {
         Some(row) => Delivery::stored(stanza, row),

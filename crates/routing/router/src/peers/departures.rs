@@ -15,7 +15,7 @@ use super::SessionEntry;
 
 /// Must exceed the time that the cluster needs to declare a node dead.
 const RETENTION: Duration = Duration::from_secs(300);
-/// Records per shard. The oldest is evicted first.
+/// Maximum number of records per shard. The oldest is evicted first.
 const DEPARTURES_MAX: usize = 128;
 
 /// The latest departure of each full JID in one shard.

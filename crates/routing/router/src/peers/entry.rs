@@ -1,28 +1,28 @@
-//! Session as other nodes know it.
+//! The cluster-wide view of a session.
 
 use jiff::Timestamp;
 use protocol::Jid;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// Published data of a session. Its presence stanza stays on its own node.
+/// The session data published to all nodes. The presence stanza itself stays on the owning node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
     /// Full JID.
     #[serde(serialize_with = "write", deserialize_with = "read")]
     pub jid: Jid,
-    /// Node that the session belongs to.
+    /// The node that owns the session.
     pub node: u64,
-    /// Distinguishes the session from all others of its node.
+    /// Uniquely identifies the session on its node.
     pub generation: u64,
-    /// ID of the account; 0 for anonymous users.
+    /// The account ID, or 0 for anonymous users.
     pub account: i64,
-    /// Priority of the available presence; `None` while the session is unavailable.
+    /// The presence priority, or `None` while the session is unavailable.
     pub priority: Option<i8>,
-    /// Whether the session is or was available.
+    /// Whether the session has ever been available.
     pub has_been_available: bool,
-    /// Whether the session gets roster pushes.
+    /// Whether the session receives roster pushes.
     pub is_interested: bool,
-    /// Whether the session gets copies of messages (XEP-0280).
+    /// Whether the session has enabled carbons (XEP-0280).
     pub has_carbons: bool,
     /// Whether the session hides its presence from other accounts (XEP-0126).
     ///
@@ -36,19 +36,19 @@ pub struct SessionEntry {
 }
 
 impl SessionEntry {
-    /// Whether the session is available, and does not hide that from `viewer`. An account sees its own invisible sessions.
+    /// Returns whether `viewer` sees the session as available. An account can see its own invisible sessions.
     #[must_use]
     pub fn is_shown_to(&self, viewer: &Jid) -> bool {
         self.is_shown() || (self.priority.is_some() && viewer.bare_str() == self.jid.bare_str())
     }
 
-    /// Whether the account's contacts see the session as available.
+    /// Returns whether the account's contacts see the session as available.
     #[must_use]
     pub fn is_shown(&self) -> bool {
         self.priority.is_some() && !self.is_invisible
     }
 
-    /// Whether both entries describe the same session.
+    /// Returns whether both entries describe the same session.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         (self.node, self.generation) == (other.node, other.generation)

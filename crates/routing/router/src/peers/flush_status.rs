@@ -1,5 +1,5 @@
-//! Progress of other nodes with writing their part of the message log. Under load that takes a while, and a node that
-//! waits must know whether it gets on.
+//! Asks peers to flush their message log writes. That can be slow under load, so the response also indicates whether
+//! the peer is making progress.
 
 use std::time::Duration;
 
@@ -9,28 +9,28 @@ use serde::{Deserialize, Serialize};
 use super::frame::FlushLog;
 use crate::Forwarder;
 
-/// Timeout for the answer of a node.
+/// Time allowed for a peer to respond.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for flushing the log before a node answers. Shorter than [`REQUEST_TIMEOUT`], so that the answer arrives in
-/// time.
+/// Time that a node spends flushing before it responds. Shorter than [`REQUEST_TIMEOUT`], so that the response arrives
+/// in time.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Progress with writing what a node had queued for the message log when it was asked. For several nodes the greatest
-/// value counts.
+/// A node's progress in committing the writes that were queued when it received the request. Variants are ordered from
+/// best to worst, so several nodes' statuses combine by taking the maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FlushStatus {
-    /// Everything is written. Also used for a node that is gone: it writes nothing more.
+    /// Everything is committed. Also used for a node that is gone, since it will write nothing more.
     All,
-    /// The database accepts writes, but is not finished.
+    /// The database is accepting writes, but the flush has not finished.
     Soon,
-    /// A live node did not answer. It may be overloaded.
+    /// The node is alive but did not respond. It may be overloaded.
     Unknown,
-    /// The database accepts no writes.
+    /// The database is not accepting writes.
     Stuck,
 }
 
 impl Forwarder {
-    /// Asks these nodes whether they have written everything.
+    /// Asks `nodes` to flush their queued writes, and returns the worst status.
     pub(crate) async fn flush_status(&self, nodes: Vec<u64>) -> FlushStatus {
         let id = self.storage.log().next_id().raw();
         let peers = self.cluster_state.peers();
@@ -43,7 +43,7 @@ impl Forwarder {
         statuses.max().unwrap_or(FlushStatus::All)
     }
 
-    /// Flushes this node's part of the log, within the time that another node waits for the answer.
+    /// Flushes this node's queued writes, giving up in time to respond to the requesting peer.
     pub(super) async fn flush_with_deadline(&self) -> FlushStatus {
         let log = self.storage.log();
         match tokio::time::timeout(FLUSH_TIMEOUT, log.flush_messages()).await {

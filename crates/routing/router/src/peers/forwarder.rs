@@ -1,4 +1,4 @@
-//! Stanzas for sessions on other nodes.
+//! Forwards stanzas to sessions on peers.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     peers::frame::{self, Frame},
 };
 
-/// Forwards stanzas to other nodes, and accounts for the stored messages that are in flight there.
+/// Forwards stanzas to peers and tracks the stored messages in flight to them.
 pub struct Forwarder {
     pub(super) storage: Storage,
     pub(super) accounts: Arc<Accounts>,
@@ -37,8 +37,8 @@ impl Forwarder {
         }
     }
 
-    /// Sends a stanza to sessions of one node, and copies to others. `behind` is a row that waits in the log and must
-    /// be delivered first. Returns false if the node is dead or far behind.
+    /// Forwards a stanza to the sessions in `to` on one node, with carbons for those in `carbons`. `behind` is a row
+    /// waiting in the log that must be delivered first. Returns `false` if the node is dead or too far behind.
     pub(crate) fn send_to_node(
         &self,
         flow: &Flow<'_>,
@@ -60,8 +60,8 @@ impl Forwarder {
         self.send_frame(flow, node, &frame)
     }
 
-    /// Sends a frame with the stanza to a node. Returns false if the node is dead or far behind. If the node is slow,
-    /// the sender's stream is slowed down.
+    /// Sends a frame carrying the flow's stanza, throttling the sender's stream if the peer is slow. Returns `false` if
+    /// the peer is dead or too far behind.
     pub(crate) fn send_frame(&self, flow: &Flow<'_>, node: u64, frame: &Frame<'_>) -> bool {
         let sent = self.cluster_state.peers().send(node, frame::encode(frame));
         if let (Ok(pause), Some(sender)) = (&sent, flow.sender) {
@@ -70,12 +70,12 @@ impl Forwarder {
         sent.is_ok()
     }
 
-    /// Sends a stanza that is not in the log to one session, even if the session has just moved to another node.
+    /// Sends an unstored stanza to one session, following the session if it has just moved to another node.
     pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
         self.deliver_to_session(session, Delivery::new(stanza));
     }
 
-    /// Like [`Self::send_to_session`], for a prepared delivery.
+    /// Like [`Self::send_to_session`], but takes a prepared delivery.
     pub(crate) fn deliver_to_session(&self, session: &Session, delivery: Delivery) {
         let Err(refused) = session.inbox.push(delivery) else {
             return;
@@ -90,7 +90,8 @@ impl Forwarder {
         }
     }
 
-    /// Reports to the sending node that the row's session has gone. That node then looks for another session.
+    /// Gives a row back to the node that sent it because the target session is gone. That node then looks for another
+    /// session.
     pub(super) fn return_row(&self, node: u64, generation: u64, to: &Jid, row: LogId) {
         let frame = Frame::RowsReleased {
             account: to.bare_str(),
@@ -101,7 +102,8 @@ impl Forwarder {
         self.cluster_state.send_after_commit(node, &frame);
     }
 
-    /// Tells the old node of a moved session that this node sends nothing more to it. `before` is the old entry.
+    /// Notifies a transferred session's old node that this node has stopped sending stanzas for the session there.
+    /// `before` is the session's old entry.
     pub(super) fn send_flushed(&self, before: &SessionEntry) {
         self.cluster_state
             .remote_sessions
@@ -113,7 +115,7 @@ impl Forwarder {
         self.cluster_state.send(before.node, &frame);
     }
 
-    /// Releases rows that a session does not keep.
+    /// Gives back rows that `session` will not deliver, and notifies their origins.
     pub(crate) fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
         let account = &session.account;
         for row in rows {
@@ -122,13 +124,13 @@ impl Forwarder {
         }
     }
 
-    /// Whether there are other nodes that clients can connect to.
+    /// Returns whether there are live peers that clients could connect to.
     #[must_use]
     pub fn has_other_nodes(&self) -> bool {
         !self.cluster_state.is_standalone() && !self.cluster_state.peers().nodes().is_empty()
     }
 
-    /// Releases all rows of a disconnected session, which has dropped its copies. They stay in the log.
+    /// Releases all rows of a disconnected session that has dropped its copies. The rows remain in the log.
     pub fn release_copies(&self, session: &Session) {
         let account = &session.account;
         account.set_has_waiting(true);

@@ -1,7 +1,6 @@
-//! Messages between nodes: a postcard header, and stanzas as the XML of a stream.
+//! The router's node-to-node wire format: postcard-encoded frames that carry stanzas as XML.
 //!
-//! The receiving node parses addresses and stanzas again. So a malformed one is rejected, whatever version the sending
-//! node has.
+//! The receiver parses all JIDs and stanzas again, so malformed input is rejected whichever version the sender runs.
 
 pub(crate) use base::rpc::{decode, encode};
 use bytes::Bytes;
@@ -16,38 +15,37 @@ use super::{
 };
 use crate::{ConflictPolicy, suspended::SuspendedSession};
 
-/// Maximum number of reroutes of a stanza whose session has gone. After that, other nodes are no longer tried.
+/// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
 pub(crate) const HOPS_MAX: u8 = 3;
-/// Maximum number of addresses in one frame. More addresses are split over several frames, so that no frame blocks the
-/// link for long.
+/// Maximum number of JIDs per frame. Longer lists are split, so that no single frame blocks the link for long.
 pub(crate) const ADDRESSES_MAX: usize = 1000;
 
-/// Message to another node that expects no answer.
+/// A one-way message to a peer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
-    /// Stanza for sessions of one account.
+    /// A stanza for one account's sessions.
     Deliver {
         #[serde(borrow)]
         to: Vec<Target<'a>>,
-        /// Other clients of the account, which get copies (XEP-0280).
+        /// The account's other sessions, which receive carbons (XEP-0280).
         #[serde(borrow)]
         carbons: Vec<Target<'a>>,
-        /// Row of the stanza. It stays in flight on the sending node until that receives [`Frame::RowsReleased`].
+        /// The stanza's row, which stays in flight on the sender until it receives [`Frame::RowsReleased`].
         log_id: Option<i64>,
-        /// Last row that the sending node left in the log for this account. It must be delivered first.
+        /// The latest row that the sender left waiting in this account's log. It must be delivered first.
         behind: Option<i64>,
         hops: u8,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Copy of a message that another client of these has sent (XEP-0280). It has no recipient yet.
+    /// A carbon (XEP-0280) that has no row. The receiver addresses it to each target.
     Carbons {
         #[serde(borrow)]
         to: Vec<Target<'a>>,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Presence for those of these addresses that have sessions on the receiving node.
+    /// Presence for the JIDs in `to` that have sessions on the receiver.
     Presence {
         #[serde(borrow)]
         to: Vec<&'a str>,
@@ -56,7 +54,7 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Message of a feature to the same feature on the receiving node, for accounts with sessions there.
+    /// A message from a feature to its counterpart on the receiver, concerning accounts with sessions there.
     FeatureMessage {
         feature: &'a str,
         #[serde(borrow)]
@@ -64,35 +62,34 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Release of rows that the receiving node had sent here. `generation` is that of the transferred session which
-    /// brought them; 0 for rows of [`Frame::Deliver`].
+    /// Releases rows that the receiver had sent here. `generation` identifies the transferred session that brought
+    /// them, or is 0 if they came in a [`Frame::Deliver`].
     RowsReleased {
         account: &'a str,
         rows: Vec<i64>,
         generation: u64,
         outcome: MessageOutcome,
     },
-    /// The account's message log has new rows that no session has.
+    /// The account's message log has new rows that no session holds.
     MessagesWaiting { account: &'a str },
-    /// The account's contacts or block list have changed in the database.
+    /// The account's roster or blocklist has changed in the database.
     ProfileChanged { account: &'a str },
-    /// The account was created or deleted: cached data about it is invalid.
+    /// The account was created or deleted, so any cached data about it is invalid.
     ForgetAccount { account: &'a str },
-    /// Closes the sessions of a bare JID, or the one of a full JID. With `is_removed`, cached data about the account is
-    /// dropped too.
+    /// Closes the sessions that match a bare or full JID. If `is_removed` is set, the account is also evicted from the
+    /// cache.
     CloseSessions {
         account: &'a str,
         condition: &'a str,
         text: &'a str,
         is_removed: bool,
     },
-    /// The sending node has taken over the session with this generation. The receiving node must forward what waits for
-    /// it.
+    /// The sender now owns the session with this generation. The receiver must forward the stanzas queued for it.
     SessionMoved { generation: u64, entry: SessionEntry },
-    /// The sending node sends nothing more to this session of the receiving node, because it has moved.
+    /// The sender has seen this session move, and will send no more stanzas for it to the receiver.
     Flushed { jid: &'a str, generation: u64 },
-    /// Stanza that the old node forwards to a session that has moved. If `stanza` is empty, it is read from the log. With
-    /// `is_held`, it is a message that waits until the session has all stored ones.
+    /// A stanza that the old node forwards to a transferred session. An empty `stanza` must be read from the log.
+    /// `is_held` marks a message that must wait until the stored ones are replayed.
     Transferred {
         #[serde(borrow)]
         to: Target<'a>,
@@ -106,13 +103,12 @@ pub(crate) enum Frame<'a> {
         #[serde(borrow)]
         to: Target<'a>,
     },
-    /// Answer to an IQ request that the receiving node has sent.
+    /// The response to an IQ request that the receiver sent.
     Answer {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// IQ request for a session from a stranger. The session gets it only if the sender cannot have guessed its full
-    /// JID.
+    /// An IQ request from a stranger. It is only delivered if the stranger cannot have guessed the session's full JID.
     StrangerRequest {
         #[serde(borrow)]
         to: Target<'a>,
@@ -120,13 +116,14 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Message of a service to the same service on the receiving node.
+    /// A message from a service to its counterpart on the receiver.
     ServiceMessage {
         service: &'a str,
         #[serde(serialize_with = "write")]
         message: &'a [u8],
     },
-    /// Some of the account's access was revoked. `access` is its state afterwards; `None` if it was deleted.
+    /// Access to the account was partly or fully revoked. `access` is the new state, or `None` if the account was
+    /// deleted.
     AccessChanged {
         account: &'a str,
         id: storage::AccountId,
@@ -134,20 +131,20 @@ pub(crate) enum Frame<'a> {
     },
 }
 
-/// Reason for the release of a row.
+/// The reason a row was released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MessageOutcome {
     /// A client has acknowledged the row.
     Acknowledged,
-    /// The session has ended or moved without an acknowledgement. The row can go to another session.
+    /// The session ended or moved without acknowledging the row, which can now go to another session.
     GivenBack,
-    /// The session has moved with the row to a node that the row came from.
+    /// The session has taken the row back to a node that the row came from.
     MovedBack,
-    /// The session has lost its connection and keeps a copy. The row can go to another session that asks for it.
+    /// The session lost its connection and keeps a copy. Another session can receive the row in a replay.
     Disconnected,
 }
 
-/// Session on the receiving node.
+/// A session on the receiving node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Target<'a> {
     pub(crate) jid: &'a str,
@@ -164,7 +161,7 @@ base::rpc::requests! {
     "router.longest-suspended": LongestSuspended => Option<SuspendedSession>;
 }
 
-/// Asks to end a session, because a new one wants its full JID.
+/// Requests that a session be closed because a new one is binding its full JID.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Displace {
     #[serde(serialize_with = "super::entry::write", deserialize_with = "super::entry::read")]
@@ -173,41 +170,41 @@ pub(crate) struct Displace {
     pub(crate) policy: Policy,
 }
 
-/// Asks which of these rows are in flight on the node.
+/// Queries which of these rows are in flight on the node.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RowsInFlight {
     pub(crate) account: String,
     pub(crate) rows: Vec<i64>,
 }
 
-/// Asks for the session whose stream a client wants to resume. [`Streams`](super::Streams) encodes the payload.
+/// Requests the session whose stream a client is resuming. The payload is encoded by [`Streams`](super::Streams).
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TakeSession(pub(crate) Bytes);
 
-/// Offers a sleeping session, because its own node stops. The response says whether the node has taken it.
+/// Offers a hibernating session from a node that is stopping. The response indicates whether it was accepted.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TakeSleeping(pub(crate) Box<TransferredSession>);
 
-/// Asks whether the node has written everything to the message log. All its later rows get IDs greater than `id`.
+/// Requests a flush of the node's message log writes. Any rows that it writes later get IDs greater than `id`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FlushLog {
     pub(crate) id: i64,
 }
 
-/// Asks for the roster and block list of an account with sessions on the node.
+/// Requests the cached profile of an account that has sessions on the node.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FindProfile {
     pub(crate) account: String,
     pub(crate) account_id: i64,
 }
 
-/// Asks for the session of a bare JID that has been disconnected longest.
+/// Queries which of a bare JID's sessions has been disconnected the longest.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct LongestSuspended {
     pub(crate) account: String,
 }
 
-/// Result of a request to end a session.
+/// The response to a `Displace` request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DisplaceReply {
     /// The session has ended, and its contacts were notified.
@@ -218,7 +215,7 @@ pub(crate) enum DisplaceReply {
     TimedOut,
 }
 
-/// [`ConflictPolicy`] in serialised form.
+/// The wire representation of [`ConflictPolicy`].
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Policy {
     Kick,
@@ -253,17 +250,17 @@ pub fn bytes(stanza: &Stanza) -> Vec<u8> {
     bytes
 }
 
-/// Parses the stanza of a frame.
+/// Parses a stanza received from `node`. Logs a warning and returns `None` if it is malformed.
 pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
             base::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
-            tracing::warn!(target: "router", server = storage::server_name(node), ?error, "could not parse a stanza from another node");
+            tracing::warn!(target: "router", server = storage::server_name(node), ?error, "failed to parse stanza from peer");
         })
         .ok()
 }
 
-/// Serialises all bytes at once; the default would write them one by one.
+/// Serializes a byte slice in bulk. By default, serde would write it one byte at a time.
 fn write<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }

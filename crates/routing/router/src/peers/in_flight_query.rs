@@ -1,7 +1,7 @@
-//! Query for the rows of the message log that other nodes have in flight, and the notice that a row is released.
+//! Queries peers for the message log rows that they have in flight, and notifies them when rows are released.
 //!
-//! A node also names the rows that it has sent elsewhere. If the session there has ended, the row is about to be given
-//! back. Then the asking node waits, so that it sends the row before later ones.
+//! A peer also reports the rows that it has forwarded elsewhere. If their target session has ended, they are about to
+//! be given back, so the querying node waits in order to deliver them ahead of later rows.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,35 +19,36 @@ use super::{
 };
 use crate::{Account, Forwarder};
 
-/// Maximum age of a row that is awaited.
+/// Age beyond which a replay no longer waits for a row that is in transit.
 const AWAITED_MAX_AGE: Duration = Duration::from_secs(60);
 
-/// Answer to [`RowsInFlight`].
+/// The response to [`RowsInFlight`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InFlightReply {
-    /// Whether the node's acknowledgements are written. If not, its clients may have any of the rows.
+    /// Whether the node's acks are committed. If not, its clients may already have received any of the rows.
     flush_status: FlushStatus,
-    /// Rows that the node keeps, each with the nodes that it was sent to. That list is empty if a session of the
-    /// answering node has the row.
+    /// The rows that the node has in flight, each with the nodes that it was forwarded to. That list is empty if a
+    /// session on the responding node holds the row.
     rows: Vec<(i64, Vec<u64>)>,
 }
 
-/// Reason why this node may not send a row now.
+/// The reason this node may not deliver a row right now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Elsewhere {
-    /// A session on another node has it.
+    /// A session on a peer holds the row.
     InFlight,
-    /// Another node has sent it here.
+    /// A peer has forwarded the row to this node.
     Coming,
-    /// The session that it was sent to has ended. It is about to be given back.
+    /// The row's target session has ended, so the row is about to be given back.
     Returning,
 }
 
 impl Forwarder {
-    /// Asks all nodes which of these rows they have in flight. `sent` are those that this node has sent to others.
+    /// Queries all peers for which of `rows` they have in flight. `sent` maps the rows that this node has forwarded to
+    /// their destinations.
     ///
     /// # Errors
-    /// The status of the slowest node, if not all have answered and written their acknowledgements.
+    /// Returns the worst flush status unless every peer has responded and committed its acks.
     pub(super) async fn rows_elsewhere(
         &self,
         account: &Account,
@@ -59,6 +60,7 @@ impl Forwarder {
         if nodes.is_empty() {
             return Ok(HashMap::new());
         }
+
         let request = RowsInFlight {
             account: account.jid.as_str().to_owned(),
             rows: rows.iter().map(|row| row.raw()).collect(),
@@ -79,6 +81,7 @@ impl Forwarder {
         if flush_status != FlushStatus::All {
             return Err(flush_status);
         }
+
         let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE;
         let (me, with_sessions) = (self.cluster_state.me(), self.cluster_state.nodes_of(&account.jid));
         let rows = reports
@@ -90,7 +93,7 @@ impl Forwarder {
         Ok(rows.collect())
     }
 
-    /// Answers the query of another node.
+    /// Handles a peer's `RowsInFlight` query. Tentative local locks yield to a peer with a lower ID.
     pub(super) async fn local_rows_in_flight(&self, node: u64, account: &str, rows: &[i64]) -> InFlightReply {
         let may_yield = node < self.cluster_state.me();
         let mut kept = Vec::new();
@@ -106,7 +109,7 @@ impl Forwarder {
         }
     }
 
-    /// Notifies the nodes that sent a row here of its release, after acknowledgements are written.
+    /// Notifies a row's origins of its release, once pending acks are committed.
     pub(crate) fn notify_released(
         &self,
         account: &Account,
@@ -126,8 +129,8 @@ impl Forwarder {
     }
 }
 
-/// Finds out why a row may not be sent, from the lists of nodes that each node has sent it to. `with_sessions` are the
-/// nodes that have sessions of the account.
+/// Determines a row's state from the destinations that each node reported for it. `with_sessions` lists the peers on
+/// which the account has sessions.
 fn judge(reports: &[Vec<u64>], me: u64, with_sessions: &[u64]) -> Elsewhere {
     let mut sent_to = reports.iter().flatten();
     if reports.iter().any(|sent_to| sent_to.contains(&me)) {

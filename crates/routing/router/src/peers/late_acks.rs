@@ -1,14 +1,14 @@
-//! Rows that are written after a client has acknowledged them.
+//! Handles rows that are committed after a client has already acknowledged them.
 //!
-//! A message goes to the session's node and into the log at the same time. So its acknowledgement may come before the
-//! row is written. The node that writes the row is notified ([`MessageOutcome::Acknowledged`](super::frame::MessageOutcome))
-//! and deletes it.
+//! A message is forwarded to the session's node and written to the log concurrently, so its ack can win the race. The
+//! writing node is therefore notified ([`MessageOutcome::Acknowledged`](super::frame::MessageOutcome)) and deletes the
+//! row itself.
 //!
-//! That node may be cut off or declared dead, and still write the row because its database is slow. Then the row is
-//! blocked here for [`LATE_WRITE_TIMEOUT`], so that nobody sends it again. After that it is deleted once more.
+//! A writer that is cut off or declared dead cannot be notified, yet a slow database may still commit its row. In that
+//! case this node blocks the row for [`LATE_WRITE_TIMEOUT`] to prevent redelivery, and then deletes it again.
 //!
-//! The same applies to an *orphaned* row, whose session lost its connection and was resumed. The nodes that sent the row
-//! released it at the disconnect, so they neither protect it from a replay nor relay the acknowledgement to its writer.
+//! The same applies to an *orphaned* row, whose session lost its connection and was resumed. The row's origins released
+//! it on disconnect, so they neither protect it from a replay nor relay the ack to its writer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,10 +17,10 @@ use storage::{AccountId, LogId};
 use super::ClusterState;
 use crate::{Account, in_flight::InFlight};
 
-/// Time after which a node that was lost has written all its rows or never will.
+/// Time after which a lost node's pending writes have either been committed or never will be.
 const LATE_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Acknowledged row that came from another node.
+/// An acknowledged row that came from a peer.
 #[derive(Debug)]
 pub(super) struct Acknowledged {
     account: AccountId,
@@ -37,7 +37,7 @@ impl Acknowledged {
         }
     }
 
-    /// Unblocks the row: its node was notified and deletes it.
+    /// Unblocks the row once its origin has been notified and is responsible for deleting it.
     pub(super) fn release(&self) {
         self.in_flight.unblock(self.row);
     }
@@ -54,7 +54,8 @@ impl ClusterState {
         is_orphaned
     }
 
-    /// Deletes rows whose nodes cannot be notified, now and again after [`LATE_WRITE_TIMEOUT`].
+    /// Deletes acknowledged rows whose origins cannot be notified, both now and after [`LATE_WRITE_TIMEOUT`]. They stay
+    /// blocked in between.
     pub(super) fn retry_acks(&self, rows: Vec<Acknowledged>) {
         if rows.is_empty() {
             return;
@@ -64,7 +65,7 @@ impl ClusterState {
             self.storage.log().acknowledge(row.account, [row.row]);
         }
 
-        // One acknowledgement can cover many rows. They share a task and a flush.
+        // One ack can cover many rows, so batch them into a single task and flush.
         let mut batch = self.late_acks.lock();
         let has_task = !batch.is_empty();
         batch.extend(rows);
@@ -81,7 +82,7 @@ impl ClusterState {
             for row in &rows {
                 log.acknowledge(row.account, [row.row]);
             }
-            // An error needs no handling: while the database is down, nobody can read the rows either.
+            // Errors can be ignored: while the database is down, the rows cannot be read either.
             let _ = log.flush_messages().await;
             rows.iter().for_each(|row| row.in_flight.unblock(row.row));
         });

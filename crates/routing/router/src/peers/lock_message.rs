@@ -1,21 +1,22 @@
-//! Locks of rows, so that each row goes to one session at a time in the whole cluster.
+//! Cluster-wide row locks, which ensure that a replay never delivers a row that another session holds.
 //!
-//! A row is *in flight* on the node whose session has it. It is also in flight on the node that sent it there, until
-//! that node receives `Frame::RowsReleased`. A node that wants to send rows from the log
-//! 1. reads them,
-//! 2. locks them here, which fails for rows in flight here,
-//! 3. asks all live nodes, and drops the locks of rows in flight there,
-//! 4. reads the row IDs again, and drops the locks of rows that were deleted since step 1. A node writes its
-//!    acknowledgements before it answers, and before it reports a row as released.
+//! A row is *in flight* on the node whose session holds it, and also on the node that forwarded it there until that
+//! node receives `Frame::RowsReleased`. To deliver rows from the log, a node:
 //!
-//! Two nodes that lock the same row at the same time ask each other. The node with the higher ID yields: it answers
-//! that the row is free, and its own lock is gone.
+//! 1. Reads the rows.
+//! 2. Locks them locally, which fails for rows that are in flight here.
+//! 3. Queries all live peers, and unlocks the rows that are in flight there.
+//! 4. Reads the row IDs again, and unlocks the rows deleted since step 1. This works because a node commits its acks
+//!    before it responds or reports a release.
 //!
-//! A node that does not answer in time may have the rows, so they stay in the log. The replay is repeated after a short
-//! delay. If the node fails, all nodes with sessions of the account repeat it at once.
+//! If two nodes lock the same row concurrently, each queries the other. The node with the higher ID yields by dropping
+//! its lock and reporting the row as free.
 //!
-//! A row may be on its way here from another node. Then later rows wait until it has arrived. A row may also be on its way
-//! back to the node that sent it, because its session has just ended. Then the replay stops there and is repeated soon.
+//! A peer that does not respond in time may be holding the rows, so they stay in the log and the replay is retried
+//! after a short delay. If that peer fails, every node with sessions for the account retries immediately.
+//!
+//! To preserve ordering, a replay also stops, and is retried shortly, when it meets a row in transit. That row may be
+//! on its way here from a peer, or on its way back to its origin because its session just ended.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,12 +30,12 @@ use storage::{LogId, StorageError, StoredMessage};
 use super::{FlushStatus, in_flight_query::Elsewhere};
 use crate::{Account, Replayer, Router, Session, database_timeout::DATABASE_TIMEOUT};
 
-/// Delay before the replay is repeated, after the database or a node did not answer in time. Within seconds a node
-/// answers or is declared dead.
+/// Delay before retrying a replay after the database or a peer timed out. A peer either responds or is declared dead
+/// within seconds.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Delay before the replay is repeated while a row is on its way here, or back.
+/// Delay before retrying a replay that stopped at a row in transit.
 const ARRIVAL_DELAY: Duration = Duration::from_millis(100);
-/// Rows of one database query.
+/// Number of rows read per query.
 const PAGE_ROWS: u32 = 200;
 
 /// Position in an account's message log during a replay.
@@ -42,29 +43,30 @@ const PAGE_ROWS: u32 = 200;
 pub struct LogCursor {
     after: Option<LogId>,
     is_at_end: bool,
-    /// First row that is on its way here from another node.
+    /// The earliest row that a peer has forwarded here but that has not arrived yet.
     coming: Option<LogId>,
 }
 
-/// Reason why rows were not locked.
+/// The reason rows could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// The database does not answer.
+    /// The database is unavailable.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The rows may be in flight, so neither they nor later rows may be sent now. The router repeats the replay itself.
-    #[error("another node has not answered yet, or a message from it has not arrived yet")]
+    /// The rows may be in flight, so neither they nor any later rows can be delivered yet. The router retries the
+    /// replay automatically.
+    #[error("waiting for a response or a forwarded message from another node")]
     Later(FlushStatus),
 }
 
-/// Rows that are locked here while other nodes are asked. Dropping this cancels the locks.
+/// Tentative local locks, held while peers are queried and canceled on drop.
 struct Locks<'a> {
     account: &'a Account,
     rows: HashSet<LogId>,
 }
 
 impl LogCursor {
-    /// Starts after this row; `None`: at the beginning.
+    /// Creates a cursor positioned after `row`, or at the start of the log if `None`.
     #[must_use]
     pub fn starting_after(row: Option<LogId>) -> Self {
         Self {
@@ -73,19 +75,19 @@ impl LogCursor {
         }
     }
 
-    /// Last row that was read.
+    /// Returns the last row that was read.
     #[must_use]
     pub fn last_read(&self) -> Option<LogId> {
         self.after
     }
 
-    /// Whether the log has no more rows.
+    /// Returns whether the end of the log was reached.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
         self.is_at_end
     }
 
-    /// Whether an earlier row is still on its way here.
+    /// Returns whether an earlier row is still in transit to this node.
     fn must_wait(&self, row: LogId) -> bool {
         self.coming.is_some_and(|coming| coming < row)
     }
@@ -100,15 +102,15 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Keeps the locks of free rows and cancels the others.
+    /// Retains the locks on rows that satisfy `is_free`, and cancels the rest.
     fn keep(&mut self, is_free: impl Fn(&LogId) -> bool) {
         for row in self.rows.extract_if(|row| !is_free(row)) {
             self.account.in_flight().cancel_lock(row);
         }
     }
 
-    /// Turns the locks into rows in flight to this session, which are not yielded any more. Returns those that were not
-    /// yielded before. `rows` contains all locked ones.
+    /// Confirms the locks, putting their rows in flight to `session` so that they can no longer be yielded. Returns the
+    /// rows that had not been yielded already. `rows` must include every locked row.
     fn settle(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
         let (locked, in_flight) = (mem::take(&mut self.rows), self.account.in_flight());
         let is_mine = |row: &&StoredMessage| {
@@ -125,12 +127,14 @@ impl Drop for Locks<'_> {
 }
 
 impl Replayer {
-    /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
-    /// caller must pass each locked row to the session, or release it with
-    /// [`Forwarder::unlock_messages`](crate::Forwarder::unlock_messages). Other rows are returned as `None`.
+    /// Reads the next rows from the log of the session's account, in order, and locks those that are not in flight.
+    ///
+    /// Rows that were not locked are paired with `None`. The caller must either deliver each locked row to the session
+    /// or release it with [`Forwarder::unlock_messages`](crate::Forwarder::unlock_messages).
     ///
     /// # Errors
-    /// If the database does not answer, or if it is not known yet which rows are free. Then the replay is repeated later.
+    /// Fails if the database is unavailable or it is not yet known which rows are free. A retry is scheduled in either
+    /// case.
     pub(crate) async fn lock_messages(
         &self,
         router: &Arc<Router>,
@@ -139,7 +143,7 @@ impl Replayer {
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
         let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(router, session, cursor)).await {
             Ok(result) => result,
-            Err(_) => Err(StorageError::timed_out("messages were not read within 5 seconds").into()),
+            Err(_) => Err(StorageError::timed_out("failed to read messages within 5 seconds").into()),
         };
         if let Err(LockError::Storage(_)) = &result {
             self.schedule_replay(router, &session.account, RETRY_DELAY);
@@ -158,6 +162,8 @@ impl Replayer {
         let (mut rows, is_last) = (page.rows, page.next.is_none());
         let mut locks = Locks::new(account, &rows);
         let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
+
+        // Cut the page at the first row that is being given back or would overtake one in transit.
         let is_early = |row: &StoredMessage| {
             returning.contains(&row.id) || (locks.rows.contains(&row.id) && cursor.must_wait(row.id))
         };
@@ -170,6 +176,7 @@ impl Replayer {
                 return Err(LockError::Later(FlushStatus::Soon));
             }
         }
+
         let free = locks.settle(session, &rows);
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
         cursor.is_at_end = is_last && first_early.is_none();
@@ -182,8 +189,8 @@ impl Replayer {
             .collect())
     }
 
-    /// Drops the locks of rows that other nodes have in flight or that were deleted. Notes the first row that is on
-    /// its way here. Returns the rows that are being given back.
+    /// Unlocks the rows that are in flight on peers or were deleted, and records the first incoming row in `cursor`.
+    /// Returns the rows that are being given back.
     async fn drop_remote_locks(
         &self,
         router: &Arc<Router>,
@@ -200,6 +207,7 @@ impl Replayer {
         let (Some(first), Some(last)) = (asked.iter().min().copied(), asked.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
+
         let elsewhere = match self.forwarder.rows_elsewhere(account, &asked, sent).await {
             Ok(elsewhere) => elsewhere,
             Err(flush_status) => {
@@ -211,6 +219,7 @@ impl Replayer {
         let left = log.undelivered_ids(account.id.into(), first..=last).await?;
         let left: HashSet<LogId> = left.into_iter().collect();
         locks.keep(|row| left.contains(row) && !elsewhere.contains_key(row));
+
         let mut returning = HashSet::new();
         for (row, state) in elsewhere.into_iter().filter(|(row, _)| left.contains(row)) {
             match state {
@@ -225,8 +234,8 @@ impl Replayer {
         Ok(returning)
     }
 
-    /// Repeats the replay after a delay, in one task for each account. [`Router::settled`] does not wait for this task,
-    /// because it waits for other nodes.
+    /// Schedules a replay after a delay, unless the account already has one scheduled. [`Router::settled`] does not
+    /// wait for the task, because it depends on peers.
     fn schedule_replay(&self, router: &Arc<Router>, account: &Account, after: Duration) {
         let Some(account) = self.accounts.cached(account.jid.as_str()) else {
             return;
@@ -243,9 +252,9 @@ impl Replayer {
         });
     }
 
-    /// Replays the account's log here and on all other nodes, because it has rows that no session has.
+    /// Triggers a replay on this node and all peers. Call this when the log has rows that no session holds.
     pub(crate) async fn replay_again(&self, router: &Arc<Router>, account: &Account) {
-        // A session that begins later reads the log later.
+        // A session that starts after this check reads the log itself.
         if self.directory.has(account.jid.as_str()) {
             let _lock = account.delivery_lock().await;
             self.replay_to_any(router, account).await;

@@ -1,5 +1,5 @@
-//! Changes of the cluster: a node fails, or this one joins or leaves. The sessions of this node stay open unless their
-//! access was revoked meanwhile.
+//! Handles membership changes: a peer failing, or this node joining or leaving a cluster. Local sessions stay open
+//! unless their access was revoked in the meantime.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -23,32 +23,32 @@ use crate::{
     SessionTable, in_flight::Origins, resync::REVOKED,
 };
 
-/// Attempts to publish a session while others with the same full JID must be replaced.
+/// Maximum number of attempts to publish a session by displacing others with the same full JID.
 const PUBLISH_ATTEMPTS: usize = 8;
-/// Sessions that are published at the same time. They fill one batch of the cluster's log.
+/// Number of sessions published concurrently, which is enough to fill one batch of the cluster's log.
 const CONCURRENT_PUBLISHES: usize = 256;
-/// Delay before a session is published again, after the cluster did not decide.
+/// Delay before retrying a publish that the cluster left undecided.
 pub(super) const PUBLISH_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Delay before the database is asked again.
+/// Delay before retrying after a database error.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Rows of one account that are in flight nowhere any more, each with the nodes that wait for its release.
+/// One account's rows that are no longer in flight anywhere, each with the origins awaiting its release.
 struct ReleasedMessages {
     account: Arc<Account>,
     rows: Vec<(LogId, Origins)>,
 }
 
-/// Result of publishing a session of this node.
+/// The outcome of republishing a local session.
 enum PublishResult {
     Published,
-    /// Another session has its full JID.
+    /// Another session holds the full JID.
     TakenOver,
-    /// This node has left the cluster or joined another one meanwhile.
+    /// This node has left or rejoined in the meantime.
     Superseded,
 }
 
 impl Router {
-    /// Whether this node is active; false while it is fenced. Costs one atomic load, because every stream calls it often.
+    /// Returns `false` while this node is fenced. Lock-free and cheap, because every stream calls it frequently.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.cluster_state().is_active()
@@ -59,23 +59,25 @@ impl Router {
         self.cluster_state().until_active().await;
     }
 
-    /// Handles that a node is dead or no longer a member. Each node informs its own users that the sessions there have
-    /// ended. Unacknowledged messages go to other sessions, or stay in the log. `undelivered` are the frames that the
-    /// node did not get: see [`Router::on_undelivered`].
+    /// Handles a peer that has died or left the cluster.
+    ///
+    /// Each surviving node notifies its own users that the peer's sessions have ended. Unacknowledged messages go to
+    /// other sessions or stay in the log. `undelivered` holds the frames that never reached the peer (see
+    /// [`Router::on_undelivered`]).
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
-        // The node may have changed a password without telling the others.
+        // The peer may have changed a password without notifying the other nodes.
         self.storage().accounts().distrust_logins();
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
-        // Services get their messages back before they learn of the loss, so that they can keep their order.
+        // Return service messages before announcing the loss, so that services can preserve their ordering.
         let (of_services, undelivered) = undelivered.into_iter().partition(|frame| is_of_service(node, frame));
         self.inbound.reroute_undelivered(self, node, of_services).await;
         self.on_sessions_lost(lost, |other| other == node).await;
         self.inbound.reroute_undelivered(self, node, undelivered).await;
     }
 
-    /// Handles the loss of sessions on other nodes, and of the nodes for which `is_gone` is true. Informs the features
-    /// and replays messages that are in flight nowhere now.
+    /// Handles the loss of remote sessions, and of the nodes that match `is_gone`. Notifies the features and replays
+    /// the messages that are no longer in flight.
     pub async fn on_sessions_lost(
         self: &Arc<Self>,
         lost: Vec<Arc<SessionEntry>>,
@@ -84,6 +86,7 @@ impl Router {
         self.device_hooks.sessions_lost(self, &lost);
         self.transfers.on_transfer_targets_gone(self, &lost, is_gone);
         self.transfers.on_transfer_sources_gone(self, is_gone);
+
         if !lost.is_empty() {
             let cx = self.context();
             for feature in self.features().iter() {
@@ -97,6 +100,7 @@ impl Router {
                 feature.unavailable_presence_lost(&cx, &unannounced).await;
             }
         }
+
         let mut waiting = self
             .forwarder
             .announce_released(self.forwarder.release_rows_of_nodes(is_gone));
@@ -106,18 +110,21 @@ impl Router {
         self.device_hooks.nodes_changed();
     }
 
-    /// Joins a cluster, or another one, and publishes the sessions of this node there. Of two sessions with the same
-    /// full JID the newer one stays, and the other is closed with `conflict`. `undelivered` are the frames that other
-    /// nodes did not get from this node under its former ID: see [`Router::on_undelivered`].
+    /// Joins or rejoins a cluster and publishes this node's sessions to it.
+    ///
+    /// If two sessions have the same full JID, the newer one wins and the other is closed with `conflict`.
+    /// `undelivered` holds the frames that this node failed to deliver under its previous ID (see
+    /// [`Router::on_undelivered`]).
     pub async fn join(self: &Arc<Self>, peers: Arc<dyn Peers>, undelivered: Vec<(u64, Vec<Bytes>)>) {
         for (node, frames) in &undelivered {
             self.forwarder.retry_undelivered_acks(*node, frames);
         }
-        // Other nodes report the release of a row only to the ID that sent it. So all rows sent under the former ID are
-        // released here, and other nodes say which they still have when this node locks them. All are released
-        // together, and before new ones are sent: otherwise later rows could arrive before earlier ones, or twice.
+
+        // Peers report a release only to the node ID that sent the row, so release every row sent under the previous
+        // ID. Peers report the ones that they still hold when this node tries to lock them. This must happen in one
+        // step and before new rows are sent, or messages could be reordered or duplicated.
         let released = self.forwarder.release_rows_of_nodes(|_| true);
-        // A running standalone server is up to date. Any other node may have been paused or cut off.
+        // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         let joined = self.cluster_state().replace(peers);
@@ -145,31 +152,32 @@ impl Router {
                 }
             })
             .await;
+
         for (node, frames) in undelivered {
             self.inbound.reroute_undelivered(self, node, frames).await;
         }
         self.inbound.notify_services(self).await;
         self.replayer.spawn_replays(self, waiting);
         self.device_hooks.nodes_changed();
-        // In a task of its own, because the database may be slow.
+        // Run this in the background, because the database may be slow.
         let router = self.clone();
         self.cluster_state()
             .spawn(async move { router.replayer.replay_all(&router, joined).await });
     }
 
-    /// Leaves the cluster. `standalone` replaces the peers. Sessions of other nodes are handled as lost.
+    /// Leaves the cluster, replacing the peers with `standalone`. All remote sessions are treated as lost.
     pub async fn leave(self: &Arc<Self>, standalone: Arc<dyn Peers>) {
         self.cluster_state().replace(standalone);
         let lost = self.cluster_state().remote_sessions.take(|_| true);
         self.on_sessions_lost(lost, |_| true).await;
     }
 
-    /// Waits until all work caused by other nodes is done. For tests, and for a node that drains.
+    /// Waits until all tracked background work has finished. Used by tests and when draining a node.
     pub async fn settled(&self) {
         self.cluster_state().settled().await;
     }
 
-    /// Whether all work caused by other nodes is done.
+    /// Returns whether all tracked background work has finished.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !self.cluster_state().is_busy()
@@ -183,7 +191,7 @@ pub struct Membership {
     session_table: Arc<SessionTable>,
     resync: Arc<Resync>,
     device_hooks: Arc<dyn DeviceHooks>,
-    /// Whether this node has sent its clients away, because it is fenced.
+    /// Whether this node has disconnected its clients because it is fenced.
     is_cut_off: AtomicBool,
 }
 
@@ -199,8 +207,8 @@ impl Membership {
         }
     }
 
-    /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
-    /// clients connect to other nodes.
+    /// Handles this node being fenced. Unless it becomes active again within `grace`, all streams are closed so that
+    /// clients reconnect to other nodes.
     pub async fn on_fenced(&self, router: &Arc<Router>, grace: Duration) {
         self.storage.accounts().distrust_logins();
         if tokio::time::timeout(grace, router.until_active()).await.is_err() {
@@ -208,7 +216,7 @@ impl Membership {
         }
     }
 
-    /// Closes all streams of this fenced node, and refuses new ones until it is active again.
+    /// Closes all streams on this fenced node, and rejects new ones until it is active again.
     pub fn send_clients_away(&self, router: &Arc<Router>) {
         self.is_cut_off.store(true, Ordering::Release);
         if !self.cluster_state.is_active() {
@@ -221,10 +229,10 @@ impl Membership {
         });
     }
 
-    /// Checks that this node takes new clients.
+    /// Checks that this node is accepting new clients.
     ///
     /// # Errors
-    /// `system-shutdown` if it is fenced, and has sent its own clients away.
+    /// Returns `system-shutdown` if the node is fenced and has disconnected its clients.
     pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
         match self.is_cut_off.load(Ordering::Acquire) && !self.cluster_state.is_active() {
             true => Err(cut_off()),
@@ -239,14 +247,14 @@ impl Membership {
             match self.resync.run(&cx).await {
                 Ok(()) | Err(StorageError::Closed) => return,
                 Err(error) => {
-                    tracing::warn!(target: "router", %error, "could not resync after joining the cluster; retrying in 1 s");
+                    tracing::warn!(target: "router", %error, "failed to resync after joining the cluster; retrying in 1 s");
                     tokio::time::sleep(DATABASE_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// Publishes a session after this node has joined, and replaces older sessions with the same full JID.
+    /// Republishes a session after a join, displacing older sessions with the same full JID.
     async fn publish_again(&self, session: &Arc<Session>, joined: u64) -> PublishResult {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
@@ -273,7 +281,7 @@ impl Membership {
                     }
                 }
                 Err(PublishError::Taken(_) | PublishError::Ended) => return PublishResult::TakenOver,
-                // The cluster has no leader, or this node is about to leave it. The session stays open meanwhile.
+                // The cluster has no leader, or this node is about to leave it. Keep the session open and retry.
                 Err(PublishError::Undecided) => tokio::time::sleep(PUBLISH_RETRY_DELAY).await,
             }
         }
@@ -282,7 +290,7 @@ impl Membership {
 }
 
 impl Replayer {
-    /// Replays the logs of these accounts, each in a task of its own.
+    /// Spawns a replay task for each of these accounts.
     fn spawn_replays(&self, router: &Arc<Router>, accounts: HashSet<Jid>) {
         for jid in accounts {
             if let Some(account) = self.accounts.cached(jid.as_str()) {
@@ -291,22 +299,22 @@ impl Replayer {
         }
     }
 
-    /// Replays the logs of all accounts with sessions here. Retries while the database does not answer, until this node
-    /// leaves or joins again.
+    /// Replays the logs of all accounts with local sessions. Retries on database errors until this node leaves or
+    /// rejoins.
     async fn replay_all(&self, router: &Arc<Router>, joined: u64) {
         while self.cluster_state.is_current(joined) {
             match self.accounts_with_messages().await {
                 Ok(waiting) => return self.spawn_replays(router, waiting),
                 Err(error) => {
-                    tracing::warn!(target: "router", %error, "could not read offline messages; retrying in 1 s");
+                    tracing::warn!(target: "router", %error, "failed to read offline messages; retrying in 1 s");
                     tokio::time::sleep(DATABASE_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// Accounts with sessions here and undelivered messages. Other nodes may have stored these while they did not see
-    /// the sessions.
+    /// Returns the accounts that have both local sessions and undelivered messages. Peers may have stored such messages
+    /// while they could not see the sessions.
     async fn accounts_with_messages(&self) -> Result<HashSet<Jid>, StorageError> {
         let sessions = self.directory.all().into_iter();
         let accounts = sessions.map(|session| session.account.clone());
@@ -332,7 +340,7 @@ impl Forwarder {
         released.filter(|released| !released.rows.is_empty()).collect()
     }
 
-    /// Notifies the nodes that wait for the release of these rows. Returns the accounts of the rows.
+    /// Notifies the origins of released rows, and returns the affected accounts.
     fn announce_released(&self, released: Vec<ReleasedMessages>) -> HashSet<Jid> {
         let accounts = released.into_iter().map(|ReleasedMessages { account, rows }| {
             for (row, origins) in &rows {
@@ -347,11 +355,11 @@ impl Forwarder {
 fn cut_off() -> StreamError {
     StreamError::with_text(
         StreamCondition::SystemShutdown,
-        "the server is cut off from its cluster",
+        "this node is cut off from its cluster",
     )
 }
 
-/// Whether the first session was bound later. At the same time the higher node ID decides, so that both nodes agree.
+/// Returns whether `one` was bound after `other`. Ties go to the higher node ID, so that both nodes agree.
 fn is_newer(one: &SessionEntry, other: &SessionEntry) -> bool {
     (one.bound_at, one.node) > (other.bound_at, other.node)
 }

@@ -1,40 +1,35 @@
-//! Sessions on other nodes of the cluster, and the frames that nodes send to each other.
+//! Cross-node delivery: sessions on peers, and the frames that nodes exchange.
 //!
-//! A session belongs to one node. Only that node sends its presence, fills its inbox and ends it. All other nodes know
-//! its [`SessionEntry`] and reach it through frames to its node. A frame names the session's *generation*, so a frame
-//! for an ended session never reaches its successor.
+//! Each session is owned by exactly one node, and only that node sends its presence, fills its inbox and ends it. Peers
+//! know the session's [`SessionEntry`] and reach it by sending frames to the owner. Frames carry the session's
+//! *generation*, so a frame for an ended session never reaches its successor.
 //!
-//! Terms that all files here use:
+//! # Terms
 //!
 //! | term | meaning |
 //! |---|---|
-//! | row | a message in the message log of its recipient's account |
-//! | in flight | a session was sent the row and has not acknowledged it |
-//! | released | no session has the row any more: it was acknowledged, or given back |
-//! | copy | a row of a session whose client has no connection; other sessions may get it, too |
-//! | lock | permission to send a row from the log, agreed between all nodes |
-//! | replay | reading an account's log and sending the locked rows to a session |
-//! | deferred | held back in a session's inbox until older messages are in it |
-//! | transfer | move of a session to another node, because its client resumes the stream there |
+//! | row | a message stored in the recipient's message log |
+//! | in flight | sent to a session, but not yet acknowledged |
+//! | released | no longer held by any session, after being acknowledged or given back |
+//! | copy | a message kept by a disconnected session, which other sessions may also receive |
+//! | lock | the right to deliver a row from the log, agreed on by all nodes |
+//! | replay | reading an account's log and delivering the locked rows to a session |
+//! | deferred | held back in a session's inbox until older messages have been queued |
+//! | transfer | moving a session to the node on which its client resumes the stream |
 //!
-//! | topic | file |
-//! |---|---|
-//! | what the router needs from the cluster; a server without a cluster | this one |
-//! | shared state: peers, remote sessions | `cluster_state` |
-//! | sessions on other nodes | `entry`, `remote_sessions`, `departures` |
-//! | frames and requests between nodes | `frame` |
-//! | stanzas for sessions on other nodes | `forwarder` |
-//! | frames and requests that arrive | `receive`, `requests`; stanzas for sessions: `deliver` |
-//! | presence and feature messages to many nodes | `broadcast` |
-//! | frames that did not arrive | `undelivered` |
-//! | locks of rows | `lock_message`, `in_flight_query` |
-//! | rows that are written after their acknowledgement | `late_acks` |
-//! | order between replayed and direct messages | `backlog`, `flush_status` |
-//! | archives without gaps | `complete_log` |
-//! | nodes that fail, join or leave | `membership` |
-//! | messages and requests of services | `services` |
-//! | session transfer | `transfer`; old node: `transfer_out`, `transfer_backlog`; new node: `transfer_in` |
-//! | contacts and block list while the database is slow | `profile` |
+//! The row ownership protocol is described in `undelivered`.
+//!
+//! # Modules
+//!
+//! - Cluster view: `cluster_state`, `membership`, `entry`, `remote_sessions`, `departures`
+//! - Wire format: `frame`
+//! - Sending: `forwarder`, `broadcast`, `services`, `undelivered`
+//! - Receiving: `receive`, `requests`, `deliver`
+//! - Row locks and acks: `lock_message`, `in_flight_query`, `late_acks`
+//! - Message ordering and archive completeness: `backlog`, `flush_status`, `complete_log`
+//! - Session transfer: `transfer`, with `transfer_out` and `transfer_backlog` on the old node and `transfer_in` on the
+//!   new one
+//! - Fetching rosters and blocklists from peers while the database is slow: `profile`
 
 mod backlog;
 mod broadcast;
@@ -85,57 +80,58 @@ pub use transfer::{
     DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession, Transfers,
 };
 
-/// Services of the cluster that the router needs. A value belongs to one membership of this process: after joining
-/// again the node has another ID.
+/// The cluster operations that the router depends on. An instance covers a single membership: a node that rejoins gets
+/// a new instance and a new ID.
 pub trait Peers: Send + Sync + 'static {
-    /// ID of this node.
+    /// Returns this node's ID.
     fn me(&self) -> u64;
 
-    /// Whether there is no cluster. Then only [`Peers::me`], [`Peers::is_active`] and [`Peers::until_active`] are used.
+    /// Returns whether the node is standalone, in which case only [`Peers::me`], [`Peers::is_active`] and
+    /// [`Peers::until_active`] are used.
     fn is_standalone(&self) -> bool {
         false
     }
 
-    /// Whether this node is active; false while it is fenced, and after this membership has ended. Every stream checks it
-    /// when it reads and when it writes, so it must cost no more than two atomic loads.
+    /// Returns `false` while this node is fenced and after this membership has ended. Streams check this on every read
+    /// and write, so it must cost no more than two atomic loads.
     fn is_active(&self) -> bool;
 
-    /// Waits until this node is active again. Waits forever if this membership has ended: the router then gets other peers.
+    /// Waits until this node is active again. Never completes if this membership has ended, in which case the router is
+    /// given a new instance.
     fn until_active(&self) -> BoxFuture<()>;
 
-    /// All other live nodes.
+    /// Returns the IDs of all live peers.
     fn nodes(&self) -> Vec<u64>;
 
-    /// The node that makes the changes of the service at this domain. The first node that asks gets it, until it leaves.
-    /// `None`: this node; also if the cluster cannot decide now.
+    /// Returns the node that performs writes for the service at this domain. The first node to claim the role keeps it
+    /// until it leaves. Returns `None` if that is this node, or if the cluster cannot currently decide.
     fn writer_of(&self, _domain: &str) -> BoxFuture<Option<u64>> {
         Box::pin(std::future::ready(None))
     }
 
-    /// Publishes a session to all nodes if its full JID is free. Every node is told through
-    /// [`crate::Router::on_remote_session`]. Until then it handles stanzas for the session as if the client were
-    /// offline.
+    /// Publishes a session cluster-wide if its full JID is free. Each node is notified through
+    /// [`crate::Router::on_remote_session`], and treats the client as offline until then.
     fn publish(&self, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>>;
 
-    /// Replaces another node's published session by one of this node, in one step. Every node sees exactly one of them
-    /// at any time. Fails with [`PublishError::Ended`] if the other session is not published any more.
+    /// Atomically replaces a peer's published session with a local one, so that every node always sees exactly one of
+    /// them. Fails with [`PublishError::Ended`] if `before` is no longer published.
     fn replace(&self, before: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>>;
 
-    /// Publishes a session's new priority and flags. Does not wait. Updates of one session never overtake each other.
+    /// Publishes a session's new priority and flags in the background. Updates to one session are applied in order.
     fn update(&self, entry: SessionEntry);
 
     /// Withdraws a published session, if it still has this generation.
     fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()>;
 
-    /// Sends a frame to a node. Frames between two nodes arrive in order and at most once. Returns how long the sender
-    /// should pause before its next frame, because the node is slow.
+    /// Sends a frame to a peer. Frames between two nodes arrive in order and at most once. Returns how long the sender
+    /// should pause before its next frame, as backpressure from a slow peer.
     ///
     /// # Errors
-    /// Returns the frame if the node is dead or far behind. A frame that cannot be delivered later comes back through
+    /// Returns the frame if the peer is dead or too far behind. If delivery fails later, the frame is returned through
     /// [`crate::Router::on_undelivered`].
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes>;
 
-    /// The transport of [`base::rpc`]: sends an encoded request to nodes, and returns one result for each.
+    /// Sends an encoded request to `nodes` and returns one result per node. This is the transport for [`base::rpc`].
     fn ask(
         &self,
         nodes: Vec<u64>,
@@ -144,11 +140,11 @@ pub trait Peers: Send + Sync + 'static {
     ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>>;
 }
 
-/// The result of a request for each node.
+/// The per-node results of a request.
 type Responses<T> = Vec<(u64, Result<T, RpcError>)>;
 
 impl dyn Peers {
-    /// Sends a request to nodes, and returns one result for each.
+    /// Sends a typed request to `nodes` and returns one result per node.
     pub(crate) fn call<R: Request>(
         &self,
         nodes: Vec<u64>,
@@ -165,33 +161,32 @@ impl dyn Peers {
     }
 }
 
-/// Reason why a session was not published.
+/// The reason a session could not be published.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishError {
-    /// This session has the full JID.
+    /// The full JID is already bound by this session.
     Taken(Box<SessionEntry>),
     /// The session to replace has ended.
     Ended,
-    /// The cluster did not decide in time, or this node is fenced.
+    /// The cluster did not reach a decision in time, or this node is fenced.
     Undecided,
 }
 
-/// Condition under which a server without a cluster is active. Used by a server that should be in a cluster and has not
-/// joined yet.
+/// Controls whether a standalone node is active. Used by a node that belongs in a cluster but has not joined yet.
 pub trait ActivityGate: Send + Sync + 'static {
-    /// Whether the server is active: see [`Peers::is_active`].
+    /// Returns whether the node is active. See [`Peers::is_active`].
     fn is_open(&self) -> bool;
 
-    /// Waits until the server is active.
+    /// Waits until the node is active.
     fn opened(&self) -> BoxFuture<()>;
 }
 
-/// Server without a cluster. It is always active, unless it has an [`ActivityGate`].
+/// The `Peers` implementation for a standalone node. Always active, unless it has an [`ActivityGate`].
 #[derive(Default)]
 pub struct Standalone(Option<Arc<dyn ActivityGate>>);
 
 impl Standalone {
-    /// Creates a server that is active only while the gate is open.
+    /// Creates an instance that is only active while `gate` is open.
     #[must_use]
     pub fn behind(gate: Arc<dyn ActivityGate>) -> Self {
         Self(Some(gate))

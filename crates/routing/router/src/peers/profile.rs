@@ -1,7 +1,7 @@
-//! Contacts and block list of an account while the database is slow or down.
+//! Fetches an account's profile from peers while the database is slow or down.
 //!
-//! Nodes with sessions of the account have both in memory, and are asked for them. So a first message reaches an online
-//! contact without the database.
+//! Nodes on which the account has sessions keep its roster and blocklist in memory, so even a first message can reach
+//! an online contact without the database.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,11 +11,11 @@ use storage::{AccountId, ArchivePreferences, PushService, RosterItem, Storage, S
 use super::{ClusterState, frame::FindProfile};
 use crate::{Account, Forwarder, account::Profile};
 
-/// Time for the database to answer before other nodes are asked.
+/// Time to wait for the database before querying peers.
 const DATABASE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Timeout for the answers of other nodes.
+/// Time allowed for peers to respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum size of an answer, which every link accepts. An account with more data waits for the database.
+/// Maximum response size, chosen so that every link accepts it. Larger profiles must be loaded from the database.
 const ANSWER_MAX_BYTES: usize = 1000 * 1024;
 
 /// Response to [`FindProfile`].
@@ -30,7 +30,7 @@ pub(crate) struct ProfileReply {
 }
 
 impl Profile {
-    /// Loads the profile from the database. If that fails or is slow, asks the nodes that have sessions of the account.
+    /// Loads the profile from the database, falling back to peers if that fails or is slow.
     pub(crate) async fn find(
         account: &Account,
         cluster_state: &ClusterState,
@@ -65,7 +65,7 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
     };
     let mut nodes = cluster_state.nodes_of(&account.jid);
     if nodes.is_empty() && cluster_state.storage.is_away() {
-        // One of them may have had a session lately.
+        // Any peer may still have the profile cached from a recent session.
         nodes = cluster_state.peers().nodes();
     }
     let answers = cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
@@ -78,7 +78,7 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
 }
 
 impl Forwarder {
-    /// The profile of an account, or `None` if this node does not have it up to date.
+    /// Returns an account's cached profile, or `None` if it is missing, stale or too large to send.
     pub(super) fn local_profile(&self, account: &str, account_id: i64) -> Option<ProfileReply> {
         let account = self.accounts.cached(account)?;
         if account.id != AccountId::new(account_id) || !account.is_fresh() {

@@ -1,7 +1,7 @@
-//! Frames that arrive from other nodes.
+//! Dispatches incoming frames from peers.
 //!
-//! Frames of one node are handled one after another, in their order. Work that may wait for the database or for other
-//! nodes runs in tasks of its own.
+//! Each peer's frames are handled sequentially, in order. Work that may block on the database or on other nodes is
+//! spawned as a separate task.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{
 };
 
 impl Router {
-    /// Handles a new or changed session of another node. Must be called within the router's tokio runtime.
+    /// Handles a session being published or updated in the cluster. Must be called within the router's Tokio runtime.
     pub fn on_remote_session(&self, entry: SessionEntry) {
         let node = entry.node;
         let before = if node == self.cluster_state().me() {
@@ -37,12 +37,12 @@ impl Router {
         }
     }
 
-    /// Handles the end of a session on another node. Its unavailable presence may still be in flight.
+    /// Handles the end of a remote session. Its unavailable presence may still be in transit.
     pub fn on_remote_session_ended(&self, full: &Jid, node: u64, generation: u64) {
         self.cluster_state().remote_sessions.remove(full, node, generation);
     }
 
-    /// Handles a frame of another node. The next frame of the same node is handled when this returns.
+    /// Handles a frame from a peer. The peer's next frame is not handled until this returns.
     pub async fn on_message(self: &Arc<Self>, node: u64, bytes: Bytes) {
         let Some(frame) = frame::decode(node, &bytes) else {
             return;
@@ -141,7 +141,7 @@ impl Router {
     }
 }
 
-/// Hands what other nodes send, or return as undeliverable, to local sessions, features and services.
+/// Passes incoming and undeliverable frames to local sessions, features and services.
 pub(crate) struct Inbound {
     pub(super) storage: Storage,
     pub(super) services: Arc<Services>,
@@ -185,8 +185,8 @@ impl Inbound {
         }
     }
 
-    /// Adds or updates a session of another node. This node may have left messages in the log because it did not see
-    /// the session yet. Then the session's node is told to replay them.
+    /// Adds or updates a remote session and returns its previous entry. If this node may have left messages in the log
+    /// before it knew of the session, the session's node is asked to replay them.
     fn add_remote_session(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
         let node = entry.node;
         let account = entry.priority.and_then(|_| self.accounts.cached(entry.jid.bare_str()));
@@ -205,7 +205,7 @@ impl Inbound {
         before
     }
 
-    /// Delivers presence to those of these addresses that have sessions here.
+    /// Delivers presence to the JIDs in `to` that have local sessions.
     async fn on_presence(
         &self,
         router: &Arc<Router>,
@@ -231,13 +231,14 @@ impl Inbound {
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
             let mut flow = Flow::new(stanza.clone().to(to), None);
             flow.local_only = true;
-            // An error was already reported to the sender, on its own node.
+            // The sender's own node has already reported any error.
             let _ = presence::received(router, &mut flow).await;
         }
     }
 
-    /// Whether an unavailable presence comes too late: a new session with the same full JID is available on another
-    /// node. Frames of two nodes arrive in any order, and the end of the old session must not hide the new one.
+    /// Returns whether an unavailable presence is stale because a new session with the same full JID is available on a
+    /// different node. Frames from different nodes are unordered, and the old session's end must not hide its
+    /// successor.
     fn is_overtaken(&self, node: u64, stanza: &Stanza) -> bool {
         let (Kind::Presence(PresenceType::Unavailable), Some(from)) = (stanza.kind, &stanza.from) else {
             return false;
@@ -284,6 +285,8 @@ impl Inbound {
 }
 
 impl Replayer {
+    /// Handles `Frame::RowsReleased`: removes `node` as a holder, relays the release to each row's origins, and replays
+    /// the rows that were given back.
     fn on_rows_released(
         &self,
         router: &Arc<Router>,
@@ -298,8 +301,8 @@ impl Replayer {
         };
         let rows = rows.iter().copied().map(LogId::from_raw);
         if outcome == MessageOutcome::Acknowledged {
-            // If the row was not written yet, the acknowledgement found nothing on the other node. Here it is written
-            // after the row.
+            // The peer's ack had no effect if the row was not committed yet. Repeat it here, where it is ordered after
+            // the write.
             self.storage.log().acknowledge(account.id, rows.clone());
             for row in rows.clone() {
                 self.cluster_state.block_if_orphaned(&account, row);
@@ -308,10 +311,11 @@ impl Replayer {
         if outcome == MessageOutcome::Disconnected {
             account.set_has_waiting(true);
         }
+
         let mut is_replay_due = false;
         for row in rows {
             let origins = account.in_flight().release_remote(row, node, generation);
-            // Also if the session had lost its connection before.
+            // This also covers rows that were already released when their session disconnected.
             if outcome == MessageOutcome::GivenBack && !account.in_flight().is_known(row) {
                 account.mark_waiting(row);
             }
@@ -330,7 +334,7 @@ impl Replayer {
         }
     }
 
-    /// Replays the account's log in a task of its own, and tells other nodes to do the same.
+    /// Replays the account's log in the background and asks peers to do the same.
     pub fn spawn_replay(&self, router: &Arc<Router>, account: Arc<Account>) {
         let router = router.clone();
         self.cluster_state
@@ -350,7 +354,7 @@ impl Replayer {
     }
 }
 
-/// Decodes an entry that the old node of a session forwards: a stanza, or only its row in the log.
+/// Decodes an entry forwarded by a session's old node, which is either a stanza or a row reference.
 fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<Waiting> {
     match (row, stanza.is_empty()) {
         (Some(row), true) => Some(Waiting::Row(row)),

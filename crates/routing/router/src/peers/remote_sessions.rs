@@ -1,6 +1,6 @@
-//! Sessions on other nodes by bare JID. On a standalone server a lookup costs one atomic load.
+//! The table of sessions on peers, keyed by bare JID. On a standalone node, a lookup costs one atomic load.
 //!
-//! The bare JID is read from the entries and not stored again as a key, because there may be a million of them.
+//! The table may hold a million entries, so keys are borrowed from the entries instead of being stored separately.
 
 use std::{
     collections::BTreeSet,
@@ -19,27 +19,27 @@ use smallvec::SmallVec;
 
 use super::{SessionEntry, departures::Departures};
 
-/// Sessions of one account on other nodes, oldest first.
+/// One account's remote sessions, oldest first.
 pub(crate) type Entries = SmallVec<[Arc<SessionEntry>; 1]>;
 
 #[derive(Default)]
 struct Shard {
     entries: RwLock<HashTable<Entries>>,
-    /// Node and generation of the entries whose latest news is an unavailable presence. Locked after `entries`.
+    /// The `(node, generation)` of each session whose latest presence was unavailable. Locked after `entries`.
     announced_unavailable: Mutex<BTreeSet<(u64, u64)>>,
     /// Locked after `entries`.
     departures: Mutex<Departures>,
-    /// Held for reading between the lookup of a session and the sending to it.
+    /// Read-locked from looking up a session until the stanza has been sent to it.
     routing_guard: RwLock<()>,
-    /// Counters are kept for each shard, because a lookup already writes to the lock beside them.
+    /// Lookup counters. They are per shard because a lookup already writes to the adjacent lock.
     hits: AtomicU64,
     misses: AtomicU64,
 }
 
-/// Same number as in the directory of local sessions, for the same reason.
+/// Number of shards. As in the local session directory, sharding reduces lock contention.
 const SHARDS: usize = 64;
 
-/// All sessions on other nodes.
+/// All sessions on peers.
 pub(crate) struct RemoteSessions {
     shards: Vec<Shard>,
     hasher: RandomState,
@@ -57,20 +57,19 @@ impl Default for RemoteSessions {
 }
 
 impl RemoteSessions {
-    /// Returns the shard for a bare JID, and the hash for the lookup in it. The hash table uses other bits of the hash
-    /// than the choice of the shard.
+    /// Returns the shard for a bare JID and the hash to look up in it. Shard selection and the hash table use different
+    /// bits of the hash.
     fn shard(&self, bare: &str) -> (&Shard, u64) {
         let hash = self.hasher.hash_one(bare);
         let index = (hash >> u32::BITS) % SHARDS as u64;
-        (&self.shards[usize::try_from(index).expect("below SHARDS")], hash)
+        (&self.shards[usize::try_from(index).expect("index is less than SHARDS")], hash)
     }
 
-    /// Number of sessions.
     pub(crate) fn len(&self) -> usize {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Sessions of the account `bare`.
+    /// Returns the sessions for a bare JID.
     pub(crate) fn of(&self, bare: &str) -> Entries {
         match self.len() {
             0 => Entries::new(),
@@ -81,7 +80,7 @@ impl RemoteSessions {
         }
     }
 
-    /// Accounts of a domain that have sessions. Anonymous users are left out: they have no account ID.
+    /// Returns the accounts at `domain` that have remote sessions, excluding guests (account ID 0).
     pub(crate) fn accounts_at(&self, domain: &str) -> Vec<Jid> {
         let mut accounts = Vec::new();
         for shard in &self.shards {
@@ -93,7 +92,7 @@ impl RemoteSessions {
         accounts
     }
 
-    /// Calls `visit` with the host and the number of sessions of each account.
+    /// Calls `visit` with each account's host and session count.
     pub(crate) fn each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
         for shard in &self.shards {
             for sessions in shard.entries.read().iter() {
@@ -104,14 +103,14 @@ impl RemoteSessions {
         }
     }
 
-    /// Numbers of successful and of failed lookups while other nodes had sessions.
+    /// Returns the lookup counts as `(hits, misses)`. Lookups in an empty table are not counted.
     pub(crate) fn lookups(&self) -> (u64, u64) {
         let count =
             |of: fn(&Shard) -> &AtomicU64| self.shards.iter().map(|shard| of(shard).load(Ordering::Relaxed)).sum();
         (count(|shard| &shard.hits), count(|shard| &shard.misses))
     }
 
-    /// Session with this full JID.
+    /// Returns the session bound to a full JID.
     pub(crate) fn find(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
         self.of(full.bare_str()).into_iter().find(|entry| entry.jid == *full)
     }
@@ -121,14 +120,13 @@ impl RemoteSessions {
         self.shard(bare).0.routing_guard.read_recursive()
     }
 
-    /// Waits for all senders that looked up the account's sessions before this call. Later lookups see the present
+    /// Waits for every sender that looked up the account's sessions before this call. Later lookups see the current
     /// entries.
     pub(super) fn wait_for_senders(&self, bare: &str) {
         drop(self.shard(bare).0.routing_guard.write());
     }
 
-    /// Adds or updates a session. Returns the previous entry of the full JID, whose session has ended, moved or
-    /// changed.
+    /// Inserts or updates a session, and returns the previous entry for its full JID.
     pub(crate) fn put(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
         let (shard, hash) = self.shard(entry.jid.bare_str());
         let mut table = shard.entries.write();
@@ -160,7 +158,7 @@ impl RemoteSessions {
         None
     }
 
-    /// Removes and returns the entry of a full JID that now belongs to a session of this node.
+    /// Removes and returns the entry for a full JID that now belongs to a local session.
     pub(crate) fn remove_predecessor(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
         let before = self.find(full)?;
         self.remove(full, before.node, before.generation);
@@ -191,7 +189,7 @@ impl RemoteSessions {
         }
     }
 
-    /// Removes this session only. A later session with the same full JID stays.
+    /// Removes exactly this session, leaving any successor with the same full JID in place.
     pub(crate) fn remove(&self, full: &Jid, node: u64, generation: u64) {
         let (shard, hash) = self.shard(full.bare_str());
         let mut table = shard.entries.write();
@@ -213,8 +211,8 @@ impl RemoteSessions {
         }
     }
 
-    /// Removes and returns all sessions for which `is_gone` is true. Of several concurrent calls, one gets each
-    /// session. Those already announced as unavailable are returned without a priority.
+    /// Removes and returns the sessions that match `is_gone`. Concurrent callers never receive the same session.
+    /// Sessions already announced as unavailable are returned without a priority.
     pub(crate) fn take(&self, is_gone: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
         let mut taken = Vec::new();
         for shard in &self.shards {
@@ -246,7 +244,7 @@ impl RemoteSessions {
 }
 
 impl Shard {
-    /// Returns whether the session had been announced as unavailable.
+    /// Clears the session's "announced as unavailable" mark and returns whether it was set.
     fn clear_announced(&self, node: u64, generation: u64) -> bool {
         self.announced_unavailable.lock().remove(&(node, generation))
     }
@@ -259,7 +257,7 @@ impl Shard {
     }
 }
 
-/// Bare JID of the account. The table never contains an empty list.
+/// Returns the bare JID that the entries share. The table never contains an empty list.
 fn bare(entries: &Entries) -> &str {
     entries.first().map_or("", |entry| entry.jid.bare_str())
 }
@@ -312,7 +310,7 @@ mod tests {
                 remote_sessions.wait_for_senders("romeo@localhost");
                 events.lock().push("waited");
             });
-            // Other lookups are not blocked meanwhile.
+            // The waiter does not block other lookups.
             drop(remote_sessions.routing_guard("romeo@localhost"));
             events.lock().push("sent");
             drop(routing_guard);

@@ -1,4 +1,4 @@
-//! Requests of other nodes, and the request to end a session of another node.
+//! RPC handlers for requests from peers, and cluster-wide publishing and displacement of sessions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,14 +20,14 @@ use crate::{
     bind::{DISPLACE_TIMEOUT, cluster_unavailable, displace},
 };
 
-/// Timeout for a node to end its session. One second longer than that node waits for the session, so that its answer
-/// arrives.
+/// Time allowed for a peer to close its session. One second longer than the peer's own timeout, so that its response
+/// can arrive.
 const DISPLACE_DEADLINE: Duration = DISPLACE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// Time in which a node is in a cluster again after the others were lost.
+/// Time allowed for this node to rejoin a cluster after losing its peers.
 const REJOIN_TIME: Duration = Duration::from_secs(5);
 
-/// Delay before a session is published again, while the entry of the one before it is being removed.
+/// Delay before retrying a publish while the previous session's entry is being withdrawn.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(20);
 
 /// Registers the handlers for requests about sessions and the message log.
@@ -73,23 +73,23 @@ impl SessionTable {
         }
     }
 
-    /// Publishes a session to all nodes. Waits for a short time if this node leaves its cluster for a new one, as after
-    /// the loss of the other of two nodes.
+    /// Publishes a session to all nodes. Retries briefly while this node is switching to a new cluster, as happens when
+    /// a two-node cluster loses a node.
     ///
     /// # Errors
-    /// The session of another node that has the full JID, or `resource-constraint` if the cluster does not decide.
+    /// Returns the remote session that holds the full JID, or `resource-constraint` if the cluster reaches no decision.
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
         let deadline = Instant::now() + REJOIN_TIME;
-        // Other nodes have nothing for the session of the self-test, and must not count it.
+        // The self-test session is never published: peers send it nothing and must not count it.
         while !self.cluster_state.is_standalone() && !session.account.is_self_test {
             let entry = session.entry();
             match self.cluster_state.peers().publish(entry.clone()).await {
                 Ok(()) => return Ok(()),
-                // The node has just joined, which published this session already.
+                // A concurrent join has already published this session.
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return Ok(()),
                 Err(PublishError::Taken(other)) if other.node != entry.node => return Err(Ok(*other)),
                 Err(_) if Instant::now() >= deadline => return Err(Err(cluster_unavailable())),
-                // An earlier session of this node has ended, and the cluster has yet to remove its entry.
+                // An earlier local session has ended, but the cluster has yet to remove its entry.
                 Err(PublishError::Taken(_)) => tokio::time::sleep(WITHDRAWAL_DELAY).await,
                 Err(PublishError::Ended | PublishError::Undecided) => tokio::time::sleep(PUBLISH_RETRY_DELAY).await,
             }
@@ -97,7 +97,7 @@ impl SessionTable {
         Ok(())
     }
 
-    /// Asks another node to end its session. `Ok` means that the session or its node is gone.
+    /// Asks a peer to close one of its sessions. `Ok` means that the session or its node is gone.
     pub(crate) async fn displace_remote(
         &self,
         other: &SessionEntry,
@@ -114,18 +114,18 @@ impl SessionTable {
             Some(Ok(DisplaceReply::Ended) | Err(RpcError::Gone)) | None => Ok(()),
             Some(Ok(DisplaceReply::Refused)) => Err(StanzaError::with_text(
                 Condition::Conflict,
-                "another client of this account uses the resource",
+                "the resource is in use by another client of this account",
             )),
-            // The old session may still be active, and a full JID never has two sessions.
+            // The old session may still be active, and a full JID must never have two sessions.
             Some(Ok(DisplaceReply::TimedOut) | Err(_)) => Err(StanzaError::with_text(
                 Condition::Conflict,
-                "the other client of this resource did not disconnect in time; try again",
+                "the other client using this resource did not disconnect in time; try again",
             )),
         }
     }
 }
 
-/// Stream error for a session whose resource was taken over.
+/// Returns the stream error for a session that was displaced from its resource.
 pub(crate) fn taken_over() -> StreamError {
-    StreamError::with_text(StreamCondition::Conflict, "a new session took over this resource")
+    StreamError::with_text(StreamCondition::Conflict, "replaced by a new session with the same resource")
 }

@@ -1,4 +1,4 @@
-//! Messages and requests between the same services on different nodes.
+//! Messaging and RPC between instances of a service on different nodes.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -11,12 +11,12 @@ use super::{
 };
 use crate::{BoxFuture, Context, Forwarder, Router, Service};
 
-/// Maximum size of a message, request or answer, in bytes. Every link accepts it.
+/// Maximum size in bytes of a message, request or response, chosen so that every link accepts it.
 pub const SERVICE_MESSAGE_MAX: usize = 1000 * 1024;
 
 /// RPC for features and services.
 impl Context {
-    /// Sends a request to another node.
+    /// Sends a request to a peer and returns its response.
     pub fn call<R: Request>(
         &self,
         node: u64,
@@ -32,7 +32,7 @@ impl Context {
         })
     }
 
-    /// Sends a request to all other nodes. Returns one response for each, which is `None` after any error.
+    /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
     pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
         self.router.forwarder.call_others(request, timeout)
     }
@@ -42,10 +42,10 @@ impl Context {
         self.router.forwarder.gather(request, timeout)
     }
 
-    /// Registers the handler of a request. It gets a context and the calling node.
+    /// Registers the handler for a request type. The handler receives a context and the calling node's ID.
     ///
     /// # Panics
-    /// If the request already has a handler.
+    /// Panics if the request type already has a handler.
     pub fn register_rpc<R, F>(&self, handle: impl Fn(Self, u64, R) -> F + Send + Sync + 'static)
     where
         R: Request,
@@ -65,7 +65,7 @@ impl Inbound {
         }
     }
 
-    /// Returns messages to the services that have sent them to this node.
+    /// Hands messages that did not reach `node` back to the services that sent them.
     pub(super) async fn return_service_messages(
         &self,
         router: &Arc<Router>,
@@ -79,7 +79,7 @@ impl Inbound {
         }
     }
 
-    /// Tells all services that other nodes, or the cluster of this node, have changed.
+    /// Notifies all connected services of a membership change.
     pub(super) async fn notify_services(&self, router: &Arc<Router>) {
         let cx = router.context();
         for service in self.services.connected() {
@@ -94,9 +94,10 @@ impl Inbound {
 }
 
 impl Forwarder {
-    /// Sends a message to the same service on another node: [`Service::node_message`]. Returns false if the node is
-    /// dead or far behind, or if the message is too large. A message that cannot be delivered later comes back through
-    /// [`Service::messages_undelivered`].
+    /// Sends a message to [`Service::node_message`] of the same service on a peer.
+    ///
+    /// Returns `false` if the peer is dead or too far behind, or the message is too large. If delivery fails later, the
+    /// message is returned through [`Service::messages_undelivered`].
     #[must_use]
     pub fn send_to_service<M: Message>(&self, node: u64, message: &M) -> bool {
         let message = base::rpc::to_vec(message);
@@ -107,7 +108,7 @@ impl Forwarder {
         message.len() <= SERVICE_MESSAGE_MAX && self.cluster_state.peers().send(node, frame).is_ok()
     }
 
-    /// Sends a request to all other nodes. Returns one response for each, which is `None` after any error.
+    /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
     pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
         let peers = self.cluster_state.peers();
         let calling = peers.call(peers.nodes(), request, timeout);

@@ -1,35 +1,37 @@
-//! Session transfer: a client resumes its stream at another node (XEP-0198 §5), and its session moves there.
+//! Session transfer: moves a session to the node on which its client resumes the stream (XEP-0198 §5).
 //!
-//! 1. The *new* node asks all others for the session ([`TakeSession`](super::frame::TakeSession)). The stream ID
-//!    that the client sends does not name the node.
-//! 2. The *old* node answers with the state of the session. From then on the session does nothing there, and its
-//!    stanzas wait.
-//! 3. The new node replaces the old entry in the cluster's session table by its own, with one compare-and-set
-//!    ([`super::Peers::replace`]). This is the moment at which the session moves. Contacts see it available all the
-//!    time.
+//! **Invariant:** the session has exactly one published owner at any time, and a message that the server has
+//! acknowledged to its sender is never lost.
 //!
-//! **Order.** A node that sees the new entry sends stanzas to the new node. It also tells the old node that nothing
-//! more follows ([`Frame::Flushed`](super::frame::Frame)). The old node forwards in order: stanzas that the client has
-//! not acknowledged, stanzas that waited, and stanzas that still arrive. When all nodes have flushed, it sends
-//! [`Frame::TransferComplete`](super::frame::Frame). Until then the new node defers the stanzas that it gets directly. If
-//! the session has not got all stored messages yet, it gets the others from the new node, before newer ones.
+//! 1. The *new* node requests the session from all peers ([`TakeSession`](super::frame::TakeSession)), since the
+//!    client's stream ID does not identify a node.
+//! 2. The *old* node responds with the session's state. From then on the session is frozen there, and incoming stanzas
+//!    are queued.
+//! 3. The new node swaps its own entry into the cluster's session table with a compare-and-set
+//!    ([`super::Peers::replace`]). This is the commit point. Contacts see the session as available throughout.
 //!
-//! **Rows.** A row of the message log that is forwarded stays in flight on the old node too. When the new node reports
-//! its release, the old node notifies the node that sent the row.
+//! **Ordering.** A node that sees the new entry starts sending to the new node, and notifies the old node that nothing
+//! more will follow ([`Frame::Flushed`](super::frame::Frame)). The old node forwards the unacknowledged stanzas, then
+//! the queued ones, then any late arrivals. Once all nodes have flushed, it sends
+//! [`Frame::TransferComplete`](super::frame::Frame). Until then, the new node defers the stanzas that it receives
+//! directly. If a replay was in progress, the new node finishes it before delivering newer messages.
+//!
+//! **Rows.** A forwarded message log row also stays in flight on the old node. When the new node reports its release,
+//! the old node relays that to the row's origin.
 //!
 //! **Failures.**
 //!
 //! | failure | result |
 //! |---|---|
-//! | the old node fails or does not answer before step 2 | `item-not-found`; the session ends with its node, or keeps waiting for its client there |
-//! | the new node fails or is late before step 3 | the old node withdraws its entry, so that a late compare-and-set fails. It ends the session; its rows go to other sessions or wait in the log |
-//! | the old node fails after step 3 | stanzas that it has not forwarded are lost, except rows: these are sent again from the log |
-//! | the new node fails after step 3 | the session is lost like all others of that node, and forwarded stanzas come back |
+//! | the old node fails or times out before step 2 | `item-not-found`; the session dies with its node, or keeps waiting there for its client |
+//! | the new node fails or stalls before step 3 | the old node withdraws its entry, so that a late compare-and-set fails, and ends the session; its rows go to other sessions or stay in the log |
+//! | the old node fails after step 3 | stanzas that were not forwarded are lost, except for rows, which are replayed from the log |
+//! | the new node fails after step 3 | the session is lost like any other on that node, and forwarded stanzas are returned |
 //!
-//! So a message is never lost after the server has acknowledged it to its sender. A client may get a message *twice*:
-//! it had the message, had not acknowledged it, and the server's copy was lost with a node. The copy from the log has
-//! no number that the client's `h` could refer to. XEP-0198 §5 allows that. Likewise a client's stanza is processed
-//! twice if the old node fails after processing it, and before acknowledging it.
+//! Failures can cause *duplicates*, which XEP-0198 §5 permits. If a node fails while a client has received but not
+//! acknowledged a message, the message is replayed from the log, where it has no sequence number that the client's `h`
+//! could cover. Likewise, a client's stanza is processed twice if the old node fails between processing and
+//! acknowledging it.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -45,42 +47,42 @@ use crate::{
     Resync, Session, SessionTable,
 };
 
-/// Client streams of this node that can be resumed. Implemented by the crate that owns the streams.
+/// This node's resumable client streams. Implemented by the crate that owns the streams.
 pub trait Streams: Send + Sync + 'static {
-    /// Detaches the stream that another node asks for. `request` was encoded by the same implementation on that node.
+    /// Detaches the stream that a peer has requested. `request` was encoded by the same implementation on that peer.
     fn detach(&self, request: Bytes) -> BoxFuture<DetachResult>;
 }
 
-/// Result of a request for a stream.
+/// The outcome of a request to detach a stream.
 pub enum DetachResult {
     /// This node does not have the stream.
     Unknown,
-    /// The stream cannot be moved. The bytes are an encoded reason for the asking node.
+    /// The stream cannot be moved. Contains an encoded reason for the requesting node.
     Refused(Vec<u8>),
-    /// The stream is detached: its task has ended.
+    /// The stream was detached, and its task has ended.
     Stream(DetachedStream),
 }
 
-/// Stream without a connection.
+/// A stream that has been detached from its connection and task.
 pub struct DetachedStream {
-    /// Session of the stream. It has not ended.
+    /// The stream's session, which is still live.
     pub session: Arc<Session>,
     /// Stanzas that the client has not acknowledged, oldest first.
     pub undelivered: VecDeque<Delivery>,
-    /// Encoded state that the next stream of the session needs.
+    /// Encoded state needed to resume the stream.
     pub state: Vec<u8>,
 }
 
-/// Reason why a stream of another node cannot be resumed here.
+/// The reason a stream from a peer cannot be resumed on this node.
 #[derive(Debug)]
 pub enum TransferError {
     /// No node has the stream, or it could not be moved.
     Unknown,
-    /// Its node refused. The bytes are the encoded reason.
+    /// The owning node rejected the transfer. Contains the encoded reason.
     Refused(Vec<u8>),
 }
 
-/// Answer to [`TakeSession`](super::frame::TakeSession).
+/// The response to [`TakeSession`](super::frame::TakeSession).
 #[derive(Serialize, Deserialize)]
 pub(crate) enum TransferReply {
     Unknown,
@@ -88,25 +90,25 @@ pub(crate) enum TransferReply {
     Session(Box<TransferredSession>),
 }
 
-/// Session that moves to another node.
+/// A session in transit to another node.
 #[derive(Serialize, Deserialize)]
 pub struct TransferredSession {
-    /// Published entry of the session on its old node.
+    /// The entry that the old node published for the session.
     pub(crate) entry: SessionEntry,
     pub(crate) snapshot: SessionSnapshot,
-    /// Whether the session does not have all stored messages yet.
+    /// Whether stored messages remain to be replayed.
     pub(crate) is_replay_due: bool,
-    /// Encoded state that the next stream of the session needs.
+    /// Encoded state needed to resume the stream.
     pub state: Vec<u8>,
-    /// Rooms of the session.
+    /// The rooms that the session has joined.
     pub(crate) rooms: Vec<EnteredRoom>,
 }
 
-/// State of a session that only its own node has.
+/// The session state that is not published to the cluster, and so is known only to the owning node.
 #[derive(Serialize, Deserialize)]
 pub struct SessionSnapshot {
     pub(crate) presence: Option<Vec<u8>>,
-    /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
+    /// Recipients of directed presence, each with the number of bytes by which its presence exceeds the typical size.
     pub(crate) directed: Vec<(String, usize)>,
     /// Bare JIDs that know the session's full JID.
     pub recipients: Vec<String>,
@@ -124,11 +126,11 @@ pub struct Transfers {
     pub(super) replayer: Arc<Replayer>,
     pub(super) features: Arc<Features>,
     pub(super) device_hooks: Arc<dyn DeviceHooks>,
-    /// Sessions that move from this node to another.
+    /// Sessions that are moving away from this node.
     pub(super) outgoing: OutgoingTransfers,
-    /// Sessions that have moved here, while the old node still forwards stanzas.
+    /// Sessions that have moved here, but whose old node is still forwarding stanzas.
     pub(super) incoming: IncomingTransfers,
-    /// Streams of this node's clients.
+    /// This node's client streams.
     streams: Mutex<Option<std::sync::Weak<dyn Streams>>>,
     pub(super) inbox_stanzas: usize,
 }
@@ -157,7 +159,7 @@ impl Transfers {
         }
     }
 
-    /// Sets the implementation that detaches streams for other nodes. It is asked as long as it exists.
+    /// Sets the implementation that detaches streams for peers. It is used until its last strong reference is dropped.
     pub fn set_streams(&self, streams: std::sync::Weak<dyn Streams>) {
         *self.streams.lock() = Some(streams);
     }
@@ -166,7 +168,7 @@ impl Transfers {
         self.streams.lock().as_ref()?.upgrade()
     }
 
-    /// Session with this generation. Also finds one that has moved, while stanzas for it still arrive.
+    /// Looks up a local session by generation, including one that has moved away but is still receiving stanzas here.
     pub(super) fn session_of(&self, generation: u64, full: &Jid) -> Option<Arc<Session>> {
         let here = self.directory.find(full);
         here.filter(|session| session.generation == generation)

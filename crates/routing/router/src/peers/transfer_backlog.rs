@@ -1,4 +1,4 @@
-//! Forwarding of stanzas that still arrive for a transferred session, in order, until no more can arrive.
+//! Forwards queued and late stanzas to a transferred session's new node, in order, until no more can arrive.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -9,7 +9,7 @@ use super::frame::{self, Frame, MessageOutcome, Target};
 use crate::{Account, Router, Session, Transfers, Waiting, inbox};
 
 impl Transfers {
-    /// Notes that a node sends nothing more to a session that moves or has moved.
+    /// Records that `node` will send no more stanzas here for a transferred session.
     pub(super) fn on_flushed(&self, router: &Arc<Router>, node: u64, full: &str, generation: u64) {
         let Ok(full) = full.parse::<Jid>() else { return };
         let Some(session) = self.outgoing.session(&full, generation) else {
@@ -21,8 +21,8 @@ impl Transfers {
         self.transfer_waiting(router, &session, false);
     }
 
-    /// Completes a transfer although some nodes have not said that they send nothing more. If the session's former node
-    /// still forwards stanzas to this one, these come first.
+    /// Stops waiting for flush notices so that a transfer can complete. If the session's previous node is still
+    /// forwarding stanzas to this one, completion still waits for those.
     pub(super) fn stop_waiting_for_flush(&self, router: &Arc<Router>, session: &Session) {
         let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let transfer = outgoing_transfers.get_mut(&session.generation);
@@ -33,8 +33,8 @@ impl Transfers {
         self.transfer_waiting(router, session, false);
     }
 
-    /// Forwards all waiting stanzas to the new node, once the session has moved. Returns true when nothing more can
-    /// follow. With `is_complete`, it does not wait for other nodes any longer.
+    /// Forwards all queued stanzas to the new node if the session has moved. Returns `true` once the transfer is
+    /// complete. Setting `is_complete` forces completion without waiting for peers.
     pub(super) fn transfer_waiting(&self, router: &Arc<Router>, session: &Session, is_complete: bool) -> bool {
         let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
@@ -46,7 +46,8 @@ impl Transfers {
         let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed) && !self.incoming.contains(session);
         let is_complete = is_complete || is_flushed;
         let (to, undelivered) = (transfer.to, std::mem::take(&mut transfer.undelivered));
-        // Messages that wait for stored ones must wait on the new node, too.
+
+        // Messages held for a replay must also be held on the new node.
         let (waiting, mut held) = if is_complete {
             session.inbox.close_and_take_parts()
         } else {
@@ -63,6 +64,7 @@ impl Transfers {
             session.set_ended();
         }
         drop(outgoing_transfers);
+
         if !waiting.is_empty() {
             let (router, account) = (router.clone(), session.account.clone());
             let there = (to, moved_to.generation);
@@ -76,8 +78,8 @@ impl Transfers {
         is_complete
     }
 
-    /// Forwards one entry; false if the new node is dead. If an entry is only a row, the new node reads the message
-    /// from the log.
+    /// Forwards one entry, returning `false` if the new node is dead. For a row reference, the new node reads the
+    /// message from the log.
     fn send_transferred(&self, session: &Session, to: u64, generation: u64, waiting: &Waiting, is_held: bool) -> bool {
         if let Some(row) = waiting.log_id() {
             let in_flight = session.account.in_flight();
@@ -96,7 +98,8 @@ impl Transfers {
         self.cluster_state.peers().send(to, frame::encode(&frame)).is_ok()
     }
 
-    /// Handles entries that could not be forwarded: rows are released and replayed, other stanzas are routed again.
+    /// Handles entries that could not be forwarded to the given `(node, generation)`. Rows are released and replayed,
+    /// and other stanzas are rerouted.
     async fn return_untransferred(
         &self,
         router: &Arc<Router>,

@@ -1,5 +1,5 @@
-//! Session transfer on the new node (see `transfer`): asks for the session, takes it over, and keeps its stanzas in
-//! order.
+//! The new node's side of a session transfer (see `transfer`): requests the session, assumes ownership, and keeps its
+//! stanzas in order.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -18,40 +18,40 @@ use crate::{
     inbox::{self, Remaining},
 };
 
-/// Timeout for other nodes to answer whether they have the session. A client whose stream no node has binds a new
-/// resource after that. Longer than the old node may take to detach the stream and flush its log.
+/// Time allowed for peers to report whether they have the session, after which the client has to bind a new resource.
+/// Must exceed the time that the old node may take to detach the stream and flush its log.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the old node to forward everything. Longer than the old node waits for other nodes.
+/// Time allowed for the old node to forward everything. Must exceed its own wait for flush notices.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a returning session's previous transfer to free its full JID on this node.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(2);
 const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Sessions that have moved here while their old node still forwards stanzas. By generation here, with the ID of the
-/// old node.
+/// Sessions that have moved here but whose old node is still forwarding stanzas. Maps the local generation to the old
+/// node's ID and the session.
 #[derive(Default)]
 pub(crate) struct IncomingTransfers(Mutex<HashMap<u64, (u64, Arc<Session>)>>);
 
 impl IncomingTransfers {
-    /// Whether the old node may still forward stanzas to this session.
+    /// Returns whether the old node may still forward stanzas to this session.
     pub(super) fn contains(&self, session: &Session) -> bool {
         self.0.lock().contains_key(&session.generation)
     }
 
-    /// Removes a session whose transfer is complete. Returns `None` if it was complete already.
+    /// Marks a transfer as complete and returns its session, or `None` if it was already complete.
     fn take(&self, generation: u64) -> Option<Arc<Session>> {
         self.0.lock().remove(&generation).map(|(_, session)| session)
     }
 }
 
 impl Transfers {
-    /// Takes over a session from another node, whose client resumes its stream here. `request` is encoded by
-    /// [`Streams`](super::Streams) and names the stream. Returns the session and the encoded state of its stream.
+    /// Transfers a session from a peer because its client is resuming the stream here. `request` identifies the stream
+    /// and is encoded by [`Streams`](super::Streams). Returns the session and its encoded stream state.
     ///
-    /// Run this in a task of its own, which ends the session if the client is gone: a transfer must be finished.
+    /// Not cancel-safe: run this in a separate task, which must end the session if the client is gone by then.
     ///
     /// # Errors
-    /// If no node has the session, or if its node refuses.
+    /// Fails if no peer has the session or its node rejects the transfer.
     pub async fn take_over_session(
         &self,
         router: &Arc<Router>,
@@ -61,12 +61,12 @@ impl Transfers {
     ) -> Result<(Arc<Session>, Vec<u8>), TransferError> {
         let peers = self.cluster_state.peers();
         let request = TakeSession(request);
-        // All nodes are asked at the same time, so that a silent node delays nobody.
-        let asking = peers.nodes().into_iter();
-        let mut asking: FuturesUnordered<_> = asking
+        // Query all peers concurrently, so that an unresponsive one causes no delay.
+        let nodes = peers.nodes().into_iter();
+        let mut calls: FuturesUnordered<_> = nodes
             .map(|node| peers.call(vec![node], &request, REQUEST_TIMEOUT))
             .collect();
-        while let Some(answers) = asking.next().await {
+        while let Some(answers) = calls.next().await {
             for (_, answer) in answers {
                 match answer {
                     Ok(TransferReply::Session(transferred)) => {
@@ -80,7 +80,7 @@ impl Transfers {
         Err(TransferError::Unknown)
     }
 
-    /// Creates the transferred session on this node and publishes it here.
+    /// Recreates a transferred session on this node and publishes it.
     pub async fn install_transferred(
         &self,
         router: &Arc<Router>,
@@ -95,7 +95,7 @@ impl Transfers {
             state,
             rooms,
         } = transferred;
-        // The old node has checked this already. A session of another account is never accepted.
+        // The old node has already checked this, but never accept a session that belongs to another account.
         if (entry.jid.bare_str(), entry.account) != (account.jid.as_str(), account.id.get()) {
             return Err(TransferError::Unknown);
         }
@@ -107,7 +107,7 @@ impl Transfers {
             Remaining::Nothing
         };
         let inbox = Inbox::for_transfer(self.inbox_stanzas, remaining);
-        // A client that resumes a stream asks for no resource.
+        // A resuming client requests no resource, so fall back to the session's existing one as the client ID.
         let id = if client.id.is_empty() {
             entry.jid.resource().unwrap_or_default().into()
         } else {
@@ -129,7 +129,8 @@ impl Transfers {
         );
         session.restore(&entry, snapshot);
         self.device_hooks.moved_here(&session, rooms);
-        // No limit here: the account had this session already.
+
+        // The session limit does not apply, because the session already existed.
         if self.directory.insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
         }
@@ -165,15 +166,16 @@ impl Transfers {
         let _ = tokio::time::timeout(DEPARTURE_TIMEOUT, departed).await;
     }
 
-    /// Tells the old node that the session has moved, so that it forwards what waits there.
+    /// Notifies the old node that the session has moved, so that it forwards the queued stanzas.
     fn announce_takeover(&self, router: &Arc<Router>, before: &SessionEntry, session: &Arc<Session>) {
-        // The cluster reports this change too, perhaps a little later.
+        // Remove the old entry now, since the cluster's own notification may arrive later.
         self.cluster_state
             .remote_sessions
             .remove(&before.jid, before.node, before.generation);
         self.cluster_state
             .remote_sessions
             .wait_for_senders(before.jid.bare_str());
+
         let incoming = (before.node, session.clone());
         self.incoming.0.lock().insert(session.generation, incoming);
         let frame = Frame::SessionMoved {
@@ -188,6 +190,7 @@ impl Transfers {
         {
             return self.finish_without_source(router, session);
         }
+
         let (router, session) = (router.clone(), session.clone());
         tokio::spawn(async move {
             tokio::time::sleep(TRANSFER_TIMEOUT).await;
@@ -195,7 +198,7 @@ impl Transfers {
         });
     }
 
-    /// Removes a session whose takeover failed, and routes its stanzas again.
+    /// Removes a session whose takeover failed, and reroutes its stanzas.
     async fn abort_takeover(&self, router: &Arc<Router>, session: &Arc<Session>, obstacle: PublishError) {
         if obstacle == PublishError::Undecided {
             // The takeover may have succeeded, and contacts may see the session here.
@@ -206,7 +209,7 @@ impl Transfers {
         router.reroute_waiting(session, session.inbox.close_and_take(), 0).await;
     }
 
-    /// Queues a stanza that the old node forwards. With `is_held`, it waits until the session has all stored messages.
+    /// Queues a stanza forwarded by the old node. If `is_held` is set, it waits until the stored messages are replayed.
     pub(super) async fn on_transferred(
         &self,
         router: &Arc<Router>,
@@ -236,8 +239,8 @@ impl Transfers {
         }
     }
 
-    /// Handles a forwarded stanza whose session has ended: its row is given back to the old node, other stanzas are
-    /// routed again.
+    /// Handles a forwarded stanza whose session has ended. Its row is given back to the old node, or the stanza is
+    /// rerouted if it has no row.
     async fn return_transferred(&self, router: &Arc<Router>, node: u64, to: &Target<'_>, full: &Jid, waiting: Waiting) {
         let (rows, others) = inbox::split_rows([waiting]);
         for row in rows {
@@ -248,7 +251,7 @@ impl Transfers {
         }
     }
 
-    /// Completes a transfer: the old node has forwarded everything.
+    /// Completes a transfer after the old node has forwarded everything.
     pub(super) fn on_transfer_complete(&self, router: &Arc<Router>, node: u64, to: &Target<'_>) {
         let comes_from = |(from, session): &(u64, Arc<Session>)| *from == node && session.jid.as_str() == to.jid;
         let incoming_transfers = &self.incoming;
@@ -258,16 +261,16 @@ impl Transfers {
         }
     }
 
-    /// Completes a transfer whose old node is gone or too slow. Rows that it has not forwarded are in the log; other
-    /// stanzas are lost.
+    /// Completes a transfer whose old node is gone or too slow. Of the stanzas that it did not forward, only those in
+    /// the log survive.
     fn finish_without_source(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if let Some(session) = self.incoming.take(session.generation) {
             self.finish_transfer(router, &session);
         }
     }
 
-    /// Releases the direct stanzas. If the session has moved on to a third node, they are forwarded there. Rows that
-    /// the old node has not forwarded are replayed last.
+    /// Releases the stanzas deferred during the transfer, forwarding them if the session has since moved to a third
+    /// node. Then replays any rows that the old node did not forward.
     fn finish_transfer(&self, router: &Arc<Router>, session: &Arc<Session>) {
         session.inbox.release_direct();
         self.transfer_waiting(router, session, false);

@@ -1,5 +1,5 @@
-//! Session transfer on the old node (see `transfer`). If the new node does not take the session over, the old node ends
-//! it.
+//! The old node's side of a session transfer (see `transfer`). If the new node does not assume ownership, the old node
+//! ends the session.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -18,53 +18,53 @@ use super::{
 };
 use crate::{Delivery, InboxEvent, Router, Session, Transfers};
 
-/// Timeout for the new node to take the session over. Longer than that node's own timeout, so it expires only if the
+/// Time allowed for the new node to assume ownership. Longer than that node's own timeout, so it only expires if the
 /// node has failed.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for a node to take a sleeping session. Otherwise the session waits in the database until this node is gone.
+/// Time allowed for a peer to accept a hibernating session. Otherwise the session waits in the database until this node
+/// is gone.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for other nodes to report that they send nothing more. Stanzas of a slower node may be overtaken by later
-/// ones.
+/// Time allowed for peers to send their flush notices. Stanzas from a slower peer may be overtaken by later ones.
 const FLUSH_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for writing the client's acknowledgements to the database.
+/// Time allowed for committing the client's acks to the database.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
-/// Maximum size of an answer, which every link accepts.
+/// Maximum response size, chosen so that every link accepts it.
 const ANSWER_MAX_BYTES: usize = 1000 * 1024;
 
-/// Sessions that move to other nodes, by generation. A full JID can be in here twice: its session may leave again while
-/// stanzas of the first transfer are still forwarded.
+/// Sessions that are moving to peers, keyed by generation. A full JID can appear twice if its session returns and
+/// leaves again while the first transfer is still forwarding stanzas.
 #[derive(Default)]
 pub(crate) struct OutgoingTransfers {
     pub(super) by_generation: Mutex<HashMap<u64, OutgoingTransfer>>,
-    /// Has one additional reference for each answer that is being prepared. Such a session belongs to no stream, and is
-    /// not in `by_generation` yet.
+    /// Cloned once for each response in preparation, during which the session is detached from its stream but not yet
+    /// in `by_generation`.
     pending_answers: Arc<()>,
 }
 
 pub(super) struct OutgoingTransfer {
     session: Arc<Session>,
-    /// Node that asked for the session.
+    /// The node that requested the session.
     pub(super) to: u64,
-    /// Stanzas that the client has not acknowledged. They come before those in the inbox.
+    /// Stanzas that the client has not acknowledged. They precede those in the inbox.
     pub(super) undelivered: VecDeque<Delivery>,
-    /// Nodes that send nothing more to the session here.
+    /// Nodes that have stopped sending stanzas for the session to this node.
     pub(super) flushed: HashSet<u64>,
-    /// The replicated directory has reported the new entry, and is more recent than the new node's notice from then on.
+    /// Whether the replicated directory has reported the new entry, which then supersedes the new node's notice.
     is_successor_published: bool,
-    /// Set when the new node has taken the session over.
+    /// Set once the new node has assumed ownership.
     pub(super) moved_to: Option<MovedTo>,
 }
 
 #[derive(Clone)]
 pub(super) struct MovedTo {
-    /// Generation of the session on the new node.
+    /// The session's generation on the new node.
     pub(super) generation: u64,
-    /// Nodes that must report that they send nothing more.
+    /// Nodes whose flush notices are required to complete the transfer.
     pub(super) must_flush: HashSet<u64>,
 }
 
 impl OutgoingTransfers {
-    /// Session that is being transferred, or has moved while stanzas for it may still arrive.
+    /// Returns a session that is being transferred, or that has moved but may still receive stanzas here.
     pub(super) fn session(&self, full: &Jid, generation: u64) -> Option<Arc<Session>> {
         let outgoing_transfers = self.by_generation.lock();
         let transfer = outgoing_transfers.get(&generation)?;
@@ -78,7 +78,7 @@ impl OutgoingTransfers {
         }
     }
 
-    /// Removes and returns the transfer of a session that has not moved.
+    /// Removes and returns a session's transfer, unless the session has already moved.
     fn cancel(&self, session: &Session) -> Option<OutgoingTransfer> {
         let mut outgoing_transfers = self.by_generation.lock();
         let has_not_moved = |transfer: &OutgoingTransfer| transfer.moved_to.is_none();
@@ -90,7 +90,7 @@ impl OutgoingTransfers {
 }
 
 impl Transfers {
-    /// Whether the session of a full JID is being transferred to another node.
+    /// Returns whether the session with this full JID is being transferred to a peer.
     #[must_use]
     pub fn is_transferring(&self, full: &Jid) -> bool {
         let outgoing_transfers = self.outgoing.by_generation.lock();
@@ -99,21 +99,24 @@ impl Transfers {
             .any(|transfer| transfer.session.jid == *full)
     }
 
-    /// Whether a session is being transferred, or stanzas are still forwarded to one that has moved.
+    /// Returns whether any outgoing transfer is in progress, including one that is only forwarding stanzas.
     #[must_use]
     pub fn has_pending_transfers(&self) -> bool {
         let outgoing_transfers = &self.outgoing;
-        // This order matters: a session is added to the map before its pending answer is finished.
+        // The order of these checks matters: a session is added to the map before its pending response is dropped.
         Arc::strong_count(&outgoing_transfers.pending_answers) > 1
             || !outgoing_transfers.by_generation.lock().is_empty()
     }
 
-    /// Answers a node whose client wants to resume a stream that may be here.
+    /// Handles a request from a peer whose client is resuming a stream that may be on this node.
     pub(super) async fn answer_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> TransferReply {
-        let Some(streams) = self.streams().filter(|_| self.cluster_state.is_active()) else {
+        if !self.cluster_state.is_active() {
+        return TransferReply::Unknown;
+        }
+        let Some(streams) = self.streams() else {
             return TransferReply::Unknown;
         };
-        let _answer = Arc::clone(&self.outgoing.pending_answers);
+        let _pending = Arc::clone(&self.outgoing.pending_answers);
         match streams.detach(request).await {
             DetachResult::Unknown => TransferReply::Unknown,
             DetachResult::Refused(words) => TransferReply::Refused(words),
@@ -124,7 +127,8 @@ impl Transfers {
         }
     }
 
-    /// Asks another node to take over a sleeping session. `state` is its record. Returns false if the session is still here.
+    /// Offers a hibernating session to a peer. `state` is the session's record. Returns `false` if the session is still
+    /// on this node.
     pub async fn offer_session(&self, router: &Arc<Router>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
         let stream = DetachedStream {
             session: session.clone(),
@@ -140,8 +144,8 @@ impl Transfers {
         is_taken || self.outgoing.cancel(session).is_none()
     }
 
-    /// Starts the transfer and returns the state of the session. Returns `None` if that is too large, for
-    /// example with directed presence to many very long addresses. The session then ends.
+    /// Starts a transfer and returns the session's state. If the state is too large, for example because of directed
+    /// presence to many long JIDs, ends the session and returns `None`.
     async fn start_transfer(
         &self,
         router: &Arc<Router>,
@@ -164,6 +168,7 @@ impl Transfers {
             router.end(&session, undelivered).await;
             return None;
         }
+
         let transfer = OutgoingTransfer {
             session: session.clone(),
             to: node,
@@ -173,23 +178,23 @@ impl Transfers {
             moved_to: None,
         };
         self.outgoing.by_generation.lock().insert(session.generation, transfer);
-        // Started before anything waits, so that the session also ends if this answer is cancelled.
+        // Spawn the watchdog before the next await, so that the session ends even if this future is canceled.
         let router = router.clone();
         tokio::spawn(async move { router.transfers.watch_transfer(&router, session).await });
-        // If this node fails next, the log must not send again what the client has acknowledged.
+        // Commit the client's acks, so that those messages are not redelivered if this node fails next.
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage.log().flush_messages()).await;
         Some(Box::new(transferred))
     }
 
-    /// Ends the session if the new node does not take it over in time, or if the session was told to close.
+    /// Ends the session if it is asked to close, or if the new node does not assume ownership in time.
     async fn watch_transfer(&self, router: &Arc<Router>, session: Arc<Session>) {
         let closed = async { while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll_signals(cx)).await {} };
-        // In both cases the transfer is checked now.
+        // A close request and a timeout are handled alike.
         let _ = tokio::time::timeout(TAKEOVER_TIMEOUT, closed).await;
         if self.outgoing.session(&session.jid, session.generation).is_none() {
             return;
         }
-        // If this comes before the new node's compare-and-set, that fails.
+        // This races with the new node's compare-and-set, which fails if the withdrawal comes first.
         let peers = self.cluster_state.peers();
         peers.withdraw(session.jid.clone(), session.generation).await;
         if let Some(successor) = self.successor(&session) {
@@ -206,7 +211,7 @@ impl Transfers {
         }
     }
 
-    /// Entry of the session on the node that asked for it, if that has taken it over.
+    /// Returns the session's entry on the requesting node, if that node has assumed ownership.
     fn successor(&self, session: &Session) -> Option<Arc<SessionEntry>> {
         let entry = self.cluster_state.remote_sessions.find(&session.jid)?;
         let outgoing_transfers = self.outgoing.by_generation.lock();
@@ -216,7 +221,7 @@ impl Transfers {
             .then_some(entry)
     }
 
-    /// Handles the takeover of a session by the node that asked for it.
+    /// Handles the requesting node's notice that it now owns the session.
     pub(super) fn on_session_moved(&self, router: &Arc<Router>, node: u64, generation: u64, entry: SessionEntry) {
         let must_flush: HashSet<u64> = self.cluster_state.peers().nodes().into_iter().collect();
         let (session, is_published) = {
@@ -227,7 +232,7 @@ impl Transfers {
             if transfer.session.jid != entry.jid || transfer.to != node || transfer.moved_to.is_some() {
                 return;
             }
-            // The new node has sent nothing to the old session since this notice.
+            // The notice implies that the new node has stopped sending to the old session.
             transfer.flushed.insert(node);
             transfer.moved_to = Some(MovedTo {
                 generation: entry.generation,
@@ -235,7 +240,8 @@ impl Transfers {
             });
             (transfer.session.clone(), transfer.is_successor_published)
         };
-        // The new entry is added before the session is removed here, so that a lookup always finds one of them.
+
+        // Add the new entry before removing the local session, so that a lookup always finds one of them.
         let is_known = self
             .cluster_state
             .remote_sessions
@@ -248,8 +254,9 @@ impl Transfers {
                 .remote_sessions
                 .put(SessionEntry { is_invisible, ..entry });
         }
-        // This order matters: a sender that still has the session finds it retired, looks again, and must find only the
-        // new entry.
+
+        // Remove before retiring: a sender that finds the session retired repeats its lookup, and must then see only
+        // the new entry.
         self.directory.remove(&session);
         session.retire();
         self.device_hooks.moved_away(router, &session);
@@ -262,7 +269,8 @@ impl Transfers {
         }
     }
 
-    /// Handles the loss of nodes to which sessions were moving. `lost` are their published sessions.
+    /// Handles the loss of nodes that sessions were moving to. `lost` holds the sessions that those nodes had
+    /// published.
     pub(super) fn on_transfer_targets_gone(
         &self,
         router: &Arc<Router>,
@@ -285,7 +293,7 @@ impl Transfers {
                 }
                 match transfer.moved_to {
                     Some(_) => moved.push(session.clone()),
-                    // The session has not moved. It still belongs to this node, but its client has no connection.
+                    // The session never moved. This node still owns it, but its stream is already detached.
                     None => session.close(transfer_failed()),
                 }
             }
@@ -302,6 +310,6 @@ impl Transfers {
 fn transfer_failed() -> StreamError {
     StreamError::with_text(
         StreamCondition::InternalServerError,
-        "the node that was to continue the stream has failed",
+        "the node that was resuming the stream has failed",
     )
 }

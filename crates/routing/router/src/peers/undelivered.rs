@@ -1,4 +1,37 @@
-//! Frames that could not be delivered to a node. Their stanzas are routed again.
+//! Recovers the contents of frames that never reached a peer.
+//!
+//! # Row ownership
+//!
+//! A *row* is a message stored in the recipient's message log. Until a client acknowledges it, a row is either
+//! *waiting* for a replay or *in flight*, meaning that sessions or peers hold it (see `in_flight`).
+//!
+//! **Invariant:** a row in flight is never replayed, and every hold is eventually released. The first part prevents
+//! duplicates, and the second keeps messages from being stranded in the log.
+//!
+//! 1. A node records a peer as a holder before it sends the row there, and thereby becomes the row's *origin*. The hold
+//!    is keyed by node and *generation*. That is 0 for an ordinary `Frame::Deliver`, or the session's generation on its
+//!    new node for a `Frame::Transferred`.
+//! 2. Once none of the peer's sessions holds the row, the peer *releases* it by sending `Frame::RowsReleased` with the
+//!    same generation. The outcome is one of:
+//!    - `Acknowledged`: a client has the message, so the origin acknowledges the row in the log.
+//!    - `GivenBack`: no client acknowledged the message, so the row is waiting again and is replayed.
+//!    - `Disconnected`: the session lost its connection and keeps a copy, so a later replay may deliver the row.
+//!    - `MovedBack`: the session returned to a node that is already tracking the row.
+//! 3. When the last hold is gone, the origin relays the release to its own origins, if the row had any.
+//!
+//! A replay may only deliver a waiting row after all nodes confirm that it is free (see `lock_message`).
+//!
+//! # Recovery
+//!
+//! A peer cannot release a row that it never received, so this module acts in its place:
+//!
+//! - A row is released as `GivenBack`, and replayed if it has no other holder.
+//! - An ack that did not reach the row's origin is applied locally instead (see `late_acks`). This comes first, so that
+//!   the replay cannot redeliver the row.
+//! - A stanza without a row is rerouted.
+//! - A service message is handed back to its service.
+//!
+//! All other frames are dropped.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -13,24 +46,25 @@ use super::{
 };
 use crate::{Account, Forwarder, Router};
 
-/// Content of an undelivered frame.
+/// The recoverable content of an undelivered frame.
 enum Undelivered<'a> {
-    /// Message that is in the log, for this session's account.
+    /// A stored message for the account that `to` belongs to.
     Row {
         to: Target<'a>,
         row: LogId,
+        /// The generation under which the peer is recorded as a holder, which is 0 except in a session transfer.
         generation: u64,
     },
-    /// Stanza that is not in the log.
+    /// A stanza that is not in the log.
     Stanza { stanza: Box<Stanza>, hops: u8 },
-    /// Report that a client has acknowledged these rows.
+    /// A notice that a client has acknowledged these rows.
     Acknowledged { account: &'a str, rows: Vec<i64> },
-    /// Message of a service.
+    /// A message from a service to its counterpart on the peer.
     Service { service: &'a str, message: Bytes },
 }
 
 impl Router {
-    /// Handles frames that a node did not get, in their order.
+    /// Recovers frames that never reached `node`. They must be in the order in which they were sent.
     pub async fn on_undelivered(self: &Arc<Self>, node: u64, frames: Vec<Bytes>) {
         self.forwarder.retry_undelivered_acks(node, &frames);
         self.inbound.reroute_undelivered(self, node, frames).await;
@@ -38,7 +72,8 @@ impl Router {
 }
 
 impl Inbound {
-    /// Routes the stanzas of undelivered frames again, and returns the messages of services to them.
+    /// Releases and replays the rows in undelivered frames, reroutes unstored stanzas, and hands service messages back
+    /// to their senders.
     pub(super) async fn reroute_undelivered(&self, router: &Arc<Router>, node: u64, frames: Vec<Bytes>) {
         let mut others = Vec::new();
         let mut freed = HashMap::new();
@@ -55,6 +90,7 @@ impl Inbound {
                 Undelivered::Acknowledged { .. } => {}
             }
         }
+
         for account in freed.into_values() {
             self.replayer.spawn_replay(router, account);
         }
@@ -66,7 +102,7 @@ impl Inbound {
 }
 
 impl Forwarder {
-    /// Handles the acknowledgements in undelivered frames. Must be called before the log is replayed.
+    /// Applies the acks in undelivered frames locally. Must be called before the log is replayed.
     pub(super) fn retry_undelivered_acks(&self, node: u64, frames: &[Bytes]) {
         let mut acknowledged = Vec::new();
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
@@ -80,7 +116,8 @@ impl Forwarder {
         self.cluster_state.retry_acks(acknowledged);
     }
 
-    /// Releases a row that did not arrive at `node`. Returns the account if no session has the row now.
+    /// Releases the hold that `node` has on a row it never received. Returns the account if that was the last hold, in
+    /// which case its log needs a replay.
     fn release_undelivered(&self, node: u64, generation: u64, to: &Target<'_>, row: LogId) -> Option<Arc<Account>> {
         let account = self.accounts.cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
         let origins = account.in_flight().release_remote(row, node, generation)?;
@@ -90,11 +127,12 @@ impl Forwarder {
     }
 }
 
-/// Whether a frame has a message of a service.
+/// Returns whether a frame carries a service message.
 pub(super) fn is_of_service(node: u64, bytes: &Bytes) -> bool {
     matches!(frame::decode(node, bytes), Some(Frame::ServiceMessage { .. }))
 }
 
+/// Extracts the recoverable content from a frame, or returns `None` if the frame can be dropped.
 fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
     let (to, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
         Frame::Deliver {
@@ -105,11 +143,12 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
             stanza,
             ..
         } => {
+            // A frame that only carries carbons of an unstored message has nothing to recover.
             if to.is_empty() && log_id.is_none() {
                 return None;
             }
             let first = to.into_iter().chain(carbons).next()?;
-            // Not as if it were new: other clients have their copies already.
+            // A nonzero hop count stops the reroute from sending carbons, which other clients already have.
             (first, log_id, 0, hops.max(1), stanza)
         }
         Frame::Transferred { to, log_id, stanza, .. } => {
@@ -129,6 +168,7 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
         }
         _ => return None,
     };
+
     Some(match row.map(LogId::from_raw) {
         Some(row) => Undelivered::Row { to, row, generation },
         None => Undelivered::Stanza {

@@ -1,4 +1,5 @@
-//! Ends sessions whose login the database no longer backs, and evicts deleted accounts from the cache.
+//! Closes sessions whose login is no longer valid according to the database, and evicts deleted accounts from the
+//! cache.
 
 use async_trait::async_trait;
 use protocol::{Jid, StreamCondition, StreamError};
@@ -9,7 +10,7 @@ use crate::{
     AccessControl, Account, Context, Directory, Session, database_timeout::within_timeout, peers::frame::Frame,
 };
 
-/// Flag of a session that a resync has closed.
+/// Flag set on a session that was closed because its access was revoked.
 pub(crate) const REVOKED: &str = "revoked";
 /// Number of accounts that are read within one database timeout.
 const BATCH_SIZE: usize = 250;
@@ -20,6 +21,7 @@ pub(super) struct Logins;
 enum Revocation {
     Deleted,
     Locked,
+    /// The user is no longer active in the authentication backend.
     Dropped,
     DeviceLoggedOut,
     CredentialsChanged,
@@ -30,7 +32,7 @@ impl Holder for Logins {
     async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
         let mut outdated = Vec::new();
         for accounts in stale.accounts(cx, Changed::Access).chunks(BATCH_SIZE) {
-            // Listed before the read, so that no session is judged by a state older than its login.
+            // Collect the sessions before the query, so that none is checked against state older than its login.
             let sessions: Vec<_> = accounts.iter().map(|account| cx.local_sessions(&account.jid)).collect();
             let ids: Vec<_> = accounts.iter().map(|account| account.id).collect();
             let stored = within_timeout(cx.storage().accounts().access(&ids)).await?;
@@ -65,15 +67,16 @@ impl Holder for Logins {
 }
 
 impl AccessControl {
-    /// Makes a committed [revocation](storage::RevocationEvent) take effect at once, instead of at the next poll of the
-    /// journal. The notification carries the account's state, for nodes that cannot reach the database. The local session
-    /// whose generation is `spared` is left to the next poll, so that it can receive its answer.
+    /// Enforces a committed [revocation](storage::RevocationEvent) immediately, instead of at the next journal poll.
+    ///
+    /// The notification to peers includes the account's state, in case they cannot reach the database. The local
+    /// session with generation `spared` is left for the next poll, so that it can still receive its response.
     pub async fn access_changed(&self, account: &Jid, id: AccountId, spared: Option<u64>) {
         self.accounts.reload_profile(account.as_str());
         let access = match within_timeout(self.storage.accounts().access(&[id])).await {
             Ok(mut stored) => stored.remove(&id),
             Err(error) => {
-                tracing::warn!(target: "router", %error, "could not read a revocation; closing all of the account's sessions");
+                tracing::warn!(target: "router", %error, "failed to read revocation; closing all of the account's sessions");
                 self.close_sessions(account, &StreamError::new(StreamCondition::Reset), spared);
                 return;
             }
@@ -114,7 +117,8 @@ impl AccessControl {
     }
 }
 
-/// This only frees connections early: binding and resumption validate the login themselves.
+/// Closes the account's unbound streams whose login was revoked. This only frees connections early, since binding and
+/// resumption validate the login themselves.
 fn close_unbound(account: &Account, access: Option<&AccountAccess>) {
     let open = access.filter(|access| !access.is_locked);
     account.close_unbound(open.map_or(i64::MAX, |access| access.credentials_version));
@@ -164,7 +168,7 @@ impl Revocation {
             Self::Locked => (StreamCondition::NotAuthorized, "the account is locked"),
             Self::Dropped => (
                 StreamCondition::NotAuthorized,
-                "your organisation has no active account with this name",
+                "your organization has no active account with this name",
             ),
             Self::DeviceLoggedOut => (StreamCondition::NotAuthorized, "this device was logged out"),
             // RFC 6120 §4.9.3.16: the client should log in again.

@@ -1,4 +1,4 @@
-//! The resync path, which brings in-memory copies in line with the database.
+//! Resync keeps in-memory copies consistent with the database.
 //!
 //! **Invariant:** when [`Resync::run`] succeeds, every registered [`Holder`] has handled every journaled change that was
 //! committed before the call. Notifications between nodes only make a change take effect sooner. The one
@@ -35,15 +35,15 @@ pub(crate) use logins::{REVOKED, close_predecessors};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between compactions of the journal.
 const COMPACT_INTERVAL: Duration = Duration::from_secs(10);
-/// Number of profiles that one run reloads although the journal does not name them.
+/// Number of profiles that each run reloads as part of a full sweep, in addition to those listed in the journal.
 const SWEEP_BATCH: usize = 250;
 
-/// Tells the holders of in-memory copies which of them are stale.
+/// Follows the change journal and notifies the holders of in-memory copies when those are stale.
 pub struct Resync {
     holders: Mutex<Vec<Arc<dyn Holder>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
     requested: Mutex<HashSet<Changed>>,
-    /// The rest of a profile sweep. Each run takes [`SWEEP_BATCH`] accounts.
+    /// The accounts remaining in the current profile sweep. Each run processes [`SWEEP_BATCH`] of them.
     unswept: Mutex<Vec<AccountId>>,
     /// Locked for a whole run, so that no run succeeds while another is still applying earlier changes.
     progress: tokio::sync::Mutex<Progress>,
@@ -62,22 +62,22 @@ pub trait Holder: Send + Sync {
     /// Reloads or discards the stale copies. Must be idempotent, and must not wait for the node to become active.
     ///
     /// # Errors
-    /// If the database fails. The next run then passes the same changes again.
+    /// Fails on a database error, in which case the next run passes the same changes again.
     async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError>;
 }
 
-/// The changes that one run handles. Clones are cheap.
+/// The set of changes that one run handles. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Stale(Arc<HashSet<Changed>>);
 
 impl Stale {
-    /// Whether copies of this data must be checked against the database.
+    /// Returns whether copies of `data` must be checked against the database.
     #[must_use]
     pub fn includes(&self, data: Changed) -> bool {
         self.0.contains(&data) || self.0.contains(&Changed::Everything)
     }
 
-    /// Whether any room is included.
+    /// Returns whether any room is stale.
     #[must_use]
     pub fn includes_rooms(&self) -> bool {
         self.0
@@ -85,7 +85,7 @@ impl Stale {
             .any(|data| matches!(data, Changed::Room(_) | Changed::Everything))
     }
 
-    /// The accounts in memory whose data of this kind is included.
+    /// Returns the in-memory accounts whose data of the given kind is stale.
     #[must_use]
     pub fn accounts(&self, cx: &Context, kind: fn(AccountId) -> Changed) -> Vec<Arc<Account>> {
         let wanted = discriminant(&kind(AccountId::new(0)));
@@ -128,7 +128,7 @@ impl Resync {
     /// Reads the journal and passes the changes to every holder.
     ///
     /// # Errors
-    /// If the database fails. No change is lost: the next run repeats the work.
+    /// Fails on a database error. No change is lost, because the next run repeats the work.
     pub async fn run(&self, cx: &Context) -> Result<(), StorageError> {
         let mut progress = self.progress.lock().await;
         let journal = cx.storage().journal();
@@ -176,7 +176,7 @@ async fn poll(cx: &Context) {
         match &result {
             Err(StorageError::Closed) => return,
             Err(error) if !was_failing => {
-                tracing::warn!(target: "router", %error, "could not resync with the database; retrying every second");
+                tracing::warn!(target: "router", %error, "failed to resync with the database; retrying every second");
             }
             _ => {}
         }
@@ -189,13 +189,13 @@ async fn compact(storage: &Storage) {
     loop {
         sleep(COMPACT_INTERVAL).await;
         if let Err(error) = storage.journal().compact().await {
-            tracing::debug!(target: "router", %error, "could not compact the change journal; retrying later");
+            tracing::debug!(target: "router", %error, "failed to compact the change journal; retrying later");
         }
     }
 }
 
 impl Context {
-    /// The resync path of this node.
+    /// Returns this node's resync coordinator.
     #[must_use]
     pub fn resync(&self) -> &Resync {
         &self.router.resync

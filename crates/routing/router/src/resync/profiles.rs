@@ -1,4 +1,4 @@
-//! Reloads cached rosters, block lists, preferences and push registrations.
+//! Reloads cached rosters, blocklists, preferences and push registrations.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use storage::{Changed, StorageError};
 use super::{Holder, REVOKED, SWEEP_BATCH, Stale};
 use crate::{Account, Context, Profile, database_timeout::within_timeout};
 
-/// Number of profiles that are read concurrently. Most of the connection pool stays available to clients.
+/// Number of profiles read concurrently. Kept low so that most of the connection pool stays available to clients.
 const CONCURRENT_READS: usize = 4;
 
 pub(super) struct Profiles;
@@ -24,7 +24,8 @@ impl Holder for Profiles {
             if stale.0.contains(&Changed::Profile(account.id)) {
                 due.push(account);
             } else if !cx.has_sessions(&account.jid) {
-                // Not for users online at any node: a stale profile would stall their chat during the next outage.
+                // Only offline accounts are reloaded lazily. For a user who is online on any node, a stale profile
+                // would stall messaging during the next database outage.
                 account.invalidate_profile();
             } else if due.len() < SWEEP_BATCH {
                 due.push(account);
@@ -62,7 +63,7 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
 /// Lets the features send the pushes and presence that the missed notification would have caused.
 async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Vec<Jid>) {
     cx.until_active().await;
-    // A revoked session may have ended by now, which only the contacts in the new roster were told.
+    // A revoked session may have ended by now, in which case only the contacts in the new roster were notified.
     for session in revoked {
         let former_watchers = &cx.watchers_by(&account, &before) - &cx.watchers(&account);
         let unavailable = Stanza::presence(PresenceType::Unavailable).from(session);

@@ -1,5 +1,5 @@
-//! A room that a session has entered (XEP-0045). It is part of session transfers and of stored session records, so the
-//! order of the fields is fixed.
+//! A session's state in a room that it has joined (XEP-0045). It is serialized in session transfers and stored session
+//! records, so the field order must not change.
 
 use std::num::NonZeroU64;
 
@@ -14,45 +14,46 @@ use crate::peers::entry;
 /// A session's membership in one room.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EnteredRoom {
-    /// The room, with the nickname.
+    /// The occupant JID, consisting of the room and the nickname.
     #[serde(serialize_with = "entry::write", deserialize_with = "entry::read")]
     pub occupant: Jid,
-    /// Content of the client's last presence for the room, and the `<x/>` with its password.
+    /// The children of the client's latest presence to the room, including the `<x/>` that carries the password.
     #[serde(serialize_with = "write_children", deserialize_with = "read_children")]
     pub presence: Box<[Child]>,
     /// Whether the session is in the room.
     pub standing: Standing,
     /// Hash of the user's occupant ID (XEP-0421), if the room has such IDs.
     pub occupant_id: Option<NonZeroU64>,
-    /// Whether the room has an archive (XEP-0313) that lasts, if it has been asked.
+    /// Whether the room has a persistent archive (XEP-0313), or `None` until it has been queried.
     pub has_archive: Option<bool>,
-    /// Whether everybody in the room sees the real JIDs of all others.
+    /// Whether all occupants can see each other's real JIDs.
     pub is_non_anonymous: bool,
-    /// Strangers whose real JIDs the room has shown. They come before it says whether it is non-anonymous.
+    /// Strangers whose real JIDs the room has revealed. Their presence arrives before the room indicates whether it is
+    /// non-anonymous.
     #[serde(skip)]
     pub strangers: Box<[Jid]>,
-    /// Time up to which the session has the room's messages.
+    /// Time up to which the session has received all of the room's messages.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub complete_until: Timestamp,
-    /// Time of the next ping or entry, while the session sleeps.
+    /// Time of the next ping or rejoin attempt while the session is hibernating.
     #[serde(skip)]
     pub due: Option<Instant>,
-    /// Pings or entries since the room has confirmed that the session is in it.
+    /// Number of pings and rejoin attempts since the room last confirmed that the session is an occupant.
     #[serde(skip)]
     pub attempts: u8,
-    /// Whether the session has entered again, and the room has not answered yet.
+    /// Whether a rejoin attempt is awaiting the room's response.
     #[serde(skip)]
     pub is_entry_open: bool,
 }
 
-/// Whether a session is in a room.
+/// The state of a session's room membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
-    /// The client has asked to enter.
+    /// The client has requested to join.
     Entering,
-    /// The room has confirmed the entry.
+    /// The room has confirmed the join.
     Occupant,
-    /// The session is out of the room, and nobody has wanted that.
+    /// The session was dropped from the room unintentionally.
     Dropped,
 }
 

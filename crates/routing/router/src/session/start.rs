@@ -1,4 +1,4 @@
-//! Facts that were read when a session was bound. They save queries in the rest of its login.
+//! Account data that is prefetched when a session is bound, to save queries during the rest of the login.
 
 use std::time::Duration;
 
@@ -8,17 +8,18 @@ use tokio::time::Instant;
 use super::Session;
 use crate::Context;
 
-/// Time after the binding in which the facts about messages and the roster count. Other nodes report their changes, but
-/// programs that write to the database directly do not.
+/// Lifetime of the prefetched message and roster data. It is short because tools that write directly to the database,
+/// unlike peers, do not report their changes.
 const VALID_FOR: Duration = Duration::from_secs(3);
 
-/// The part of [`SessionData`] that a session keeps.
+/// The subset of [`SessionData`] that a session retains.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
     read_at: Instant,
     roster_version: i64,
-    /// [`Account::waiting_events`](crate::Account::waiting_events) before the log was found empty.
+    /// If the log was empty, the value of [`Account::waiting_events`](crate::Account::waiting_events) before the query.
     empty_log_at: Option<u32>,
+    /// Number of the last message of the day that the account received.
     greeting: i64,
     is_new: bool,
     has_read_archive: bool,
@@ -26,7 +27,7 @@ pub(crate) struct Start {
 }
 
 impl Session {
-    /// Keeps facts of the account. `waiting_events` is from before they were read.
+    /// Caches the prefetched data. `waiting_events` must have been sampled before the query.
     pub(crate) fn set_start(&self, data: &SessionData, waiting_events: u32) {
         *self.start.lock() = Some(Start {
             read_at: Instant::now(),
@@ -40,11 +41,11 @@ impl Session {
     }
 
     fn recent_start(&self) -> Option<Start> {
-        self.start.lock().filter(|start| start.read_at.elapsed() < VALID_FOR)
+        self.start.lock().filter(|data| data.read_at.elapsed() < VALID_FOR)
     }
 
-    /// Whether the log had no message for the account a moment ago, and nothing has happened since that could give it one.
-    /// A message for a session on another node is not reported here.
+    /// Returns whether the account's log was empty at bind time and cannot have gained a message since. Always `false`
+    /// if the account has remote sessions, because this node is not notified of their messages.
     fn has_empty_log(&self) -> bool {
         let account = &self.account;
         self.recent_start()
@@ -53,13 +54,13 @@ impl Session {
             && self.cluster_state.remote_sessions.of(self.jid.bare_str()).is_empty()
     }
 
-    /// Returns whether the session needs no replay. If so, the account notes that no message waits.
+    /// Returns whether the initial replay can be skipped, and if so clears the account's flag for waiting messages.
     pub(crate) fn skip_replay(&self) -> bool {
         if !self.has_empty_log() {
             return false;
         }
         self.account.set_has_waiting(false);
-        // A message may have begun to wait just before that.
+        // Check again, in case a message was stored just before the flag was cleared.
         let is_still_empty = self.has_empty_log();
         if !is_still_empty {
             self.account.set_has_waiting(true);
@@ -67,28 +68,28 @@ impl Session {
         is_still_empty
     }
 
-    /// Version of the roster in the database, if it was read a moment ago.
+    /// Returns the roster version that was read at bind time, if it is still fresh.
     #[must_use]
     pub fn recent_roster_version(&self) -> Option<i64> {
         self.recent_start().map(|start| start.roster_version)
     }
 
-    /// Whether the account is known to have got the message of the day with this number.
+    /// Returns whether the account is known to have received this message of the day.
     #[must_use]
     pub fn has_greeting(&self, number: i64) -> bool {
-        self.start.lock().is_some_and(|start| start.greeting == number)
+        self.start.lock().is_some_and(|data| data.greeting == number)
     }
 
-    /// Whether the account may not have got the welcome message yet.
+    /// Returns whether the account may still be due its welcome message.
     #[must_use]
     pub fn may_be_new(&self) -> bool {
-        self.start.lock().is_none_or(|start| start.is_new)
+        self.start.lock().is_none_or(|data| data.is_new)
     }
 }
 
 impl Context {
-    /// Result of [`storage::Log::archive_ends`] from the binding of this session, unless another session may have written
-    /// or received messages since.
+    /// Returns the result of [`storage::Log::archive_ends`] that was read at bind time, or `None` if it is stale or
+    /// another session may have sent or received messages since.
     #[must_use]
     pub fn recent_archive_ends(&self, session: &Session) -> Option<Option<ArchiveEnds>> {
         let start = session.recent_start()?;

@@ -1,5 +1,5 @@
-//! Effect of a change of groups on one account. It is found without looking at all its contacts: a new member of a
-//! group with 10,000 members costs each of them one lookup.
+//! Determines how a group change affects an account without scanning all of its contacts. Adding a member to a group of
+//! 10,000 costs one lookup per member.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -10,7 +10,7 @@ use protocol::Jid;
 
 use super::index::{IndexedGroup, SharingIndex};
 
-/// A change of the shared groups.
+/// The difference between two versions of the shared group index.
 #[derive(Debug)]
 pub struct SharingChange {
     /// Index before the change.
@@ -19,18 +19,18 @@ pub struct SharingChange {
     pub after: Arc<SharingIndex>,
     /// Accounts that were added to a group, removed from one, or renamed.
     changed_members: HashSet<Jid>,
-    /// Numbers of groups that were created, deleted, renamed, or are shown to others.
+    /// Groups that were created, deleted or renamed, or whose visibility changed.
     changed_groups: HashSet<i64>,
 }
 
-/// Contacts of an account whose subscription by groups may have changed.
+/// The contacts whose group-derived subscription with an account may have changed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Affected<'a> {
-    /// None.
+    /// No contact is affected.
     Nobody,
-    /// Some or all of these.
+    /// At most these contacts are affected.
     These(&'a HashSet<Jid>),
-    /// Any contact.
+    /// Any contact may be affected.
     Anybody,
 }
 
@@ -42,6 +42,7 @@ impl SharingChange {
                 groups.entry(group.number.get()).or_default()[side] = Some(group);
             }
         }
+
         let (mut changed_members, mut changed_groups) = (HashSet::new(), HashSet::new());
         for (number, sides) in groups {
             let [Some(was), Some(is)] = sides else {
@@ -54,10 +55,10 @@ impl SharingChange {
             if !is.is_shown_like(was) {
                 changed_groups.insert(number);
             }
-            let [was, is] = [was, is].map(|group| group.members.iter().collect::<HashSet<_>>());
-            changed_members.extend(was.symmetric_difference(&is).map(|jid| (*jid).clone()));
+            let [old_members, new_members] = [was, is].map(|group| group.members.iter().collect::<HashSet<_>>());
+            changed_members.extend(old_members.symmetric_difference(&new_members).map(|jid| (*jid).clone()));
             let is_renamed = |jid: &&Jid| before.names.get(jid.as_str()) != after.names.get(jid.as_str());
-            changed_members.extend(is.into_iter().filter(is_renamed).cloned());
+            changed_members.extend(new_members.into_iter().filter(is_renamed).cloned());
         }
         Self {
             before,
@@ -67,7 +68,7 @@ impl SharingChange {
         }
     }
 
-    /// Contacts of this account that may be affected.
+    /// Returns which of the account's contacts may be affected.
     #[must_use]
     pub fn affects(&self, account: &Jid) -> Affected<'_> {
         if self.before.fingerprint(account) == self.after.fingerprint(account) {

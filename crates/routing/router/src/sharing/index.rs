@@ -1,4 +1,4 @@
-//! Index of the shared groups, by account.
+//! An index of shared groups for fast lookups by account.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -12,20 +12,20 @@ use storage::{GroupNumber, SharedGroup, SharedGroups, ShownTo};
 
 use super::SHARED_CONTACTS_MAX;
 
-/// All groups that are shown in rosters, at one time.
+/// An immutable snapshot of all groups that appear in rosters.
 #[derive(Debug, Default)]
 pub struct SharingIndex {
     version: i64,
     groups: Vec<IndexedGroup>,
-    /// Positions in `groups` of each account's groups.
+    /// Each account's groups, as positions in `groups`.
     memberships: HashMap<Jid, SmallVec<[usize; 2]>, RandomState>,
-    /// Positions of the groups that all accounts of a host see.
+    /// For each host, the positions of the groups that are visible to all of its accounts.
     host_groups: HashMap<String, Vec<usize>>,
     /// See [`SharedGroups::names`].
     pub(super) names: HashMap<Jid, Arc<str>, RandomState>,
 }
 
-/// A group. Other groups are named by their positions in the index.
+/// A group in the index. It refers to other groups by their position.
 #[derive(Debug)]
 pub(super) struct IndexedGroup {
     pub(super) number: GroupNumber,
@@ -33,23 +33,24 @@ pub(super) struct IndexedGroup {
     domain: String,
     display_name: String,
     shown_to: ShownTo,
+    /// Groups whose members see this one.
     viewers: Vec<usize>,
     viewer_numbers: Vec<GroupNumber>,
-    /// Groups that the members of this one see.
+    /// Groups that this group's members see.
     sees: Vec<usize>,
     pub(super) members: Arc<[Jid]>,
 }
 
-/// Presence subscriptions between two accounts that come from groups.
+/// The group-derived presence subscriptions between an account and a contact.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Share {
-    /// The account sees the other's presence.
+    /// Whether the account sees the contact's presence.
     pub to: bool,
-    /// The other sees the account's presence.
+    /// Whether the contact sees the account's presence.
     pub from: bool,
-    /// Names of the groups with which the other is in the account's roster, sorted.
+    /// The roster groups under which the contact appears, sorted.
     pub groups: Vec<String>,
-    /// Name of the other from a source of accounts; may be empty.
+    /// The contact's display name from an authentication backend. May be empty.
     pub name: String,
 }
 
@@ -58,18 +59,18 @@ pub struct Share {
 pub struct View {
     /// The contacts that the account sees.
     pub contacts: BTreeMap<Jid, Share>,
-    /// Fingerprint of the view, the same on every node and after a restart. Another view has another fingerprint. 0: no
-    /// groups.
+    /// A hash that changes with the view, and is stable across nodes and restarts. 0 means that no groups apply.
     pub fingerprint: u64,
 }
 
 impl SharingIndex {
-    /// Numbers and versions of the groups, for [`storage::Groups::shared`].
+    /// Returns the number and version of each indexed group, for [`storage::Groups::shared`].
     pub(crate) fn known_groups(&self) -> HashSet<(GroupNumber, i64)> {
         self.groups.iter().map(|group| (group.number, group.version)).collect()
     }
 
-    /// Indexes the groups from the database. Those that this index has keep their members. Invalid addresses are left out.
+    /// Builds a new index from the stored groups, reusing this index's member lists for unchanged ones. Invalid JIDs
+    /// are skipped.
     pub(crate) fn with(&self, shared: SharedGroups) -> Self {
         let mut known: HashMap<_, _> = self.groups.iter().map(|it| ((it.number, it.version), it)).collect();
         let positions: HashMap<GroupNumber, usize> = shared
@@ -90,6 +91,7 @@ impl SharingIndex {
             }
             index.groups.push(indexed);
         }
+
         for position in 0..index.groups.len() {
             for viewer in index.groups[position].viewers.clone() {
                 index.groups[viewer].sees.push(position);
@@ -106,7 +108,8 @@ impl SharingIndex {
                     .push(position);
             }
         }
-        // A new name changes all groups of its account. So a name stays valid if one of them is unchanged.
+
+        // Renaming an account changes the version of all its groups, so its name is still valid if any is unchanged.
         for member in known.values().flat_map(|changed| changed.members.iter()) {
             let is_unchanged = |position: &usize| shared.groups[*position].members.is_empty();
             if !index
@@ -124,25 +127,25 @@ impl SharingIndex {
         index
     }
 
-    /// Version of the groups in the database.
+    /// Returns the database version that the index was built from.
     #[must_use]
     pub fn version(&self) -> i64 {
         self.version
     }
 
-    /// Whether no group is shown.
+    /// Returns whether there are no shared groups.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    /// Whether `viewer` sees `other` by a group. Both are bare JIDs. No account is its own contact.
+    /// Returns whether `viewer` sees `other` through a group. Both are bare JIDs. An account is never its own contact.
     #[must_use]
     pub fn sees(&self, viewer: &str, other: &str) -> bool {
         viewer != other && self.showing(viewer, other).next().is_some()
     }
 
-    /// Presence subscriptions between two accounts that come from groups.
+    /// Returns the group-derived presence subscriptions between two accounts.
     #[must_use]
     pub fn share(&self, account: &str, other: &str) -> Share {
         if self.is_empty() || account == other {
@@ -164,7 +167,7 @@ impl SharingIndex {
         }
     }
 
-    /// Contacts that groups add to the account's roster, at most [`SHARED_CONTACTS_MAX`].
+    /// Returns the contacts that groups add to the account's roster, up to [`SHARED_CONTACTS_MAX`].
     #[must_use]
     pub fn view(&self, account: &Jid) -> View {
         if self.is_empty() {
@@ -199,7 +202,7 @@ impl SharingIndex {
         self.names.get(account).map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Fingerprint of the account's view: [`View::fingerprint`].
+    /// Computes [`View::fingerprint`] without building the view.
     #[must_use]
     pub fn fingerprint(&self, account: &Jid) -> u64 {
         let positions = self.relevant_positions(account);
@@ -213,7 +216,7 @@ impl SharingIndex {
         fnv(words).max(1)
     }
 
-    /// Numbers of the groups that decide which accounts this one sees, and which see it.
+    /// Returns the groups that determine whom the account sees and who sees it.
     pub(super) fn relevant(&self, account: &Jid) -> Vec<i64> {
         let positions = self.relevant_positions(account).into_iter();
         positions.map(|position| self.groups[position].number.get()).collect()
@@ -232,21 +235,21 @@ impl SharingIndex {
         &self.groups
     }
 
-    /// Numbers of the groups whose members the account sees.
+    /// Returns the groups whose members the account sees.
     #[must_use]
     pub fn visible_groups(&self, account: &Jid) -> Vec<GroupNumber> {
         let positions = self.visible(account).into_iter();
         positions.map(|position| self.groups[position].number).collect()
     }
 
-    /// Names with which shared groups appear in the account's roster.
+    /// Returns the names under which shared groups appear in the account's roster.
     #[must_use]
     pub fn group_names(&self, account: &Jid) -> BTreeSet<&str> {
         let groups = self.visible(account).into_iter().map(|position| &self.groups[position]);
         groups.map(|group| group.display_name.as_str()).collect()
     }
 
-    /// Members of the groups that the account sees.
+    /// Returns the members of all groups that the account sees.
     pub(super) fn visible_accounts(&self, account: &Jid) -> HashSet<Jid> {
         let positions = self.visible(account).into_iter();
         positions
@@ -254,13 +257,13 @@ impl SharingIndex {
             .collect()
     }
 
-    /// Whether all accounts of the host see this one.
+    /// Returns whether the account is visible to every account on its host.
     pub(super) fn is_shown_to_all(&self, account: &Jid) -> bool {
         let mut positions = self.groups_of(account.bare_str()).iter();
         positions.any(|position| self.groups[*position].shown_to == ShownTo::Host)
     }
 
-    /// Accounts that see this one because of their own groups.
+    /// Returns the accounts that see this one through their own group membership, ignoring host-wide visibility.
     pub(super) fn group_watchers(&self, account: &Jid) -> HashSet<Jid> {
         let mut watchers = HashSet::new();
         for position in self.groups_of(account.bare_str()) {
@@ -278,7 +281,7 @@ impl SharingIndex {
         watchers
     }
 
-    /// Groups that show `other` to `viewer`.
+    /// Returns the groups that make `other` visible to `viewer`.
     fn showing<'a>(&'a self, viewer: &'a str, other: &str) -> impl Iterator<Item = &'a IndexedGroup> + use<'a> {
         let mine = self.groups_of(viewer);
         let groups = self
@@ -296,7 +299,7 @@ impl SharingIndex {
             .map(|(_, group)| group)
     }
 
-    /// Positions of the groups that the account sees.
+    /// Returns the positions of the groups that the account sees.
     fn visible(&self, account: &Jid) -> BTreeSet<usize> {
         let mut positions: BTreeSet<usize> = self
             .host_groups
@@ -321,7 +324,7 @@ impl SharingIndex {
 }
 
 impl IndexedGroup {
-    /// Whether both versions of a group have the same name and are shown to the same accounts. Members may differ.
+    /// Returns whether two versions of a group have the same name and audience, regardless of their members.
     pub(super) fn is_shown_like(&self, other: &Self) -> bool {
         let visibility = |group: &Self| (group.shown_to, group.display_name.clone(), group.viewer_numbers.clone());
         visibility(self) == visibility(other)
@@ -346,12 +349,12 @@ impl IndexedGroup {
     }
 }
 
-/// The domain of a bare JID.
+/// Returns the domainpart of a bare JID.
 fn domain(bare: &str) -> &str {
     bare.split_once('@').map_or(bare, |(_, domain)| domain)
 }
 
-/// FNV-1a hash of numbers. Unlike the hasher of a map, it gives the same result on every node and in every version.
+/// Computes an FNV-1a hash, which unlike a map's hasher is stable across nodes and releases.
 fn fnv(words: impl Iterator<Item = i64>) -> u64 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in words.flat_map(i64::to_le_bytes) {

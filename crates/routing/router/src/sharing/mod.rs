@@ -1,13 +1,8 @@
-//! Shared groups: contacts and presence subscriptions that come from groups, not from users' rosters.
+//! Shared groups: roster entries and presence subscriptions derived from group membership.
 //!
-//! All shared groups are in memory, as one index. When a group changes on any node, the index is replaced. So a roster
-//! lookup needs no database, and the size of a group does not slow down stanzas.
-//!
-//! | to find | look in |
-//! |---|---|
-//! | which accounts see each other | `index` |
-//! | which accounts a change of groups affects | `change` |
-//! | refreshing the index, and online accounts to inform | this file |
+//! All shared groups are held in one immutable in-memory index (`index`), which is replaced whenever a group changes on
+//! any node. Roster lookups therefore need no query, and group size does not affect routing latency. `change`
+//! determines which accounts an update affects.
 
 mod change;
 mod index;
@@ -23,11 +18,11 @@ pub use index::{Share, SharingIndex, View};
 
 use crate::{Router, SessionTable};
 
-/// Maximum number of contacts that one account gets from groups, as many as one group has members. Further ones are
-/// left out of the roster.
+/// Maximum number of contacts that an account receives from groups, equal to the maximum group size. Any further
+/// contacts are omitted from the roster.
 pub const SHARED_CONTACTS_MAX: usize = 10_000;
 
-/// Delay before another attempt to read the groups.
+/// Delay before retrying a failed refresh.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The shared groups of all hosts.
@@ -35,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Sharing {
     session_table: Arc<SessionTable>,
     index: ArcSwap<SharingIndex>,
-    /// Allows one refresh at a time, so that each change is announced once, in order.
+    /// Serializes refreshes, so that each change is announced once and in order.
     refreshing: tokio::sync::Mutex<()>,
 }
 
@@ -48,7 +43,8 @@ impl Sharing {
         }
     }
 
-    /// Whether `viewer` sees `other` by a shared group. Guests are not members of a host.
+    /// Returns whether `viewer` sees `other` through a shared group. Guests never do, even if the group is shown to the
+    /// whole host.
     pub(crate) fn sees(&self, viewer: &str, other: &str) -> bool {
         self.current().sees(viewer, other) && !self.session_table.is_guest(viewer)
     }
@@ -57,13 +53,13 @@ impl Sharing {
         self.index.load()
     }
 
-    /// The current index of shared groups.
+    /// Returns the current shared group index.
     #[must_use]
     pub fn index(&self) -> Arc<SharingIndex> {
         self.index.load_full()
     }
 
-    /// Accounts with sessions, on any node, whose rosters show this account by a shared group.
+    /// Returns the accounts, online on any node, that have `account` in their rosters through a shared group.
     #[must_use]
     pub(crate) fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
         let mut watchers: Vec<Jid> = index
@@ -80,7 +76,7 @@ impl Sharing {
         watchers
     }
 
-    /// Accounts with sessions, on any node, that this account's roster shows by a shared group.
+    /// Returns the accounts, online on any node, that `account` has in its roster through a shared group.
     #[must_use]
     pub(crate) fn shared_watched(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
         let mut watched: Vec<Jid> = index
@@ -94,19 +90,20 @@ impl Sharing {
 }
 
 impl Router {
-    /// Reads all groups if one has changed, and informs the features. They have handled the change when this returns.
+    /// Rebuilds the index if any group has changed, and waits for the features to handle the change.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn refresh_sharing(self: &Arc<Self>) -> Result<(), StorageError> {
-        let _one_at_a_time = self.sharing.refreshing.lock().await;
+        let _guard = self.sharing.refreshing.lock().await;
         let groups = self.storage().groups();
         let before = self.sharing.index.load_full();
         let version = groups.version().await?;
         if version == before.version() {
             return Ok(());
         }
-        // After a failover of the database, a version may come again with other members.
+
+        // A database failover can roll back the version and reuse it for different members, so start from scratch.
         let base = if version > before.version() {
             Arc::clone(&before)
         } else {
@@ -114,6 +111,7 @@ impl Router {
         };
         let after = Arc::new(base.with(groups.shared(&base.known_groups()).await?));
         self.sharing.index.store(after.clone());
+
         let change = SharingChange::of(before, after);
         let cx = self.context();
         for feature in self.features().iter() {
@@ -133,7 +131,7 @@ impl Router {
                 if matches!(error, StorageError::Closed) {
                     return;
                 }
-                tracing::warn!(target: "roster", %error, "could not read changed groups; retrying in 1 s");
+                tracing::warn!(target: "roster", %error, "failed to read changed groups; retrying in 1 s");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }

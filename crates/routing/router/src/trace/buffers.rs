@@ -1,7 +1,8 @@
-//! Steps that are not written yet, and the shares of senders.
+//! In-memory buffers for unwritten trace steps, and the hourly per-sender quotas.
 //!
-//! Each message passes here several times. `base::limits::Batcher` and `base::limits::KeyedRate` have one lock each, for which all
-//! threads would wait. So there is a buffer for each bucket of conversations, and a share is one atomic number.
+//! Every message passes through here several times, so the single lock in `base::limits::Batcher` or
+//! `base::limits::KeyedRate` would be contended by all threads. Instead, buffers are sharded into buckets by
+//! conversation, and each quota is one atomic counter.
 
 use std::{
     mem,
@@ -20,19 +21,20 @@ use super::{
     step::{self, Texts},
 };
 
-/// Number of [parts](Part).
+/// Number of [partitions](Part).
 const PARTS: usize = 3;
-/// Number of buckets. A search reads only the blocks of its bucket, and those of [`MIXED_BUCKET`].
+/// Number of buckets. A search only reads the blocks in its conversation's bucket and in [`MIXED_BUCKET`].
 const BUCKETS: u8 = 32;
-/// Bucket of blocks with steps of all buckets. A quiet server writes one such block instead of many small ones.
+/// The bucket for blocks that combine steps from all buckets. A quiet node writes one such block instead of many small
+/// ones.
 pub(super) const MIXED_BUCKET: i64 = BUCKETS as i64;
 /// Maximum size of a mixed block in bytes.
 const MIXED_BYTES_MAX: usize = 16 << 10;
-/// Maximum size of the buffer of one bucket and part, in bytes.
+/// Maximum size in bytes of the buffer for one bucket and partition.
 const BUFFER_BYTES_MAX: usize = 96 << 10;
-/// Each part has 2 to the power of this number of shares. Senders whose hashes meet have one share together.
+/// Base-2 logarithm of the number of quotas per partition. Senders whose hashes collide share a quota.
 const SHARE_BITS: u32 = 13;
-/// The share of a known sender in an hour is the space of all traces divided by this. That of a stranger is half of it.
+/// A known sender's hourly quota is the total trace storage divided by this value. A stranger gets half as much.
 const SHARE_DIVISOR: usize = 1024;
 
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -40,7 +42,7 @@ pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "trace_unwritten",
-    subject: "Steps of messages that wait for the database",
+    subject: "Delivery trace steps queued for the database",
     unit: Unit::Bytes,
     bounds: &[(
         "all known senders, all strangers, or all rooms",
@@ -51,33 +53,33 @@ pub(crate) const UNWRITTEN: Limit = Limit {
 
 pub(crate) const SHARES: Limit = Limit {
     name: "trace_shares",
-    subject: "Steps of messages that one server records in an hour",
+    subject: "Delivery trace steps that one node records per hour",
     unit: Unit::Bytes,
     bounds: &[
         ("known sender", Bound::PartOf("trace.max_bytes", SHARE_DIVISOR)),
         (
-            "young account, or strangers of a remote domain",
+            "new account, or strangers from one remote domain",
             Bound::PartOf("trace.max_bytes", 2 * SHARE_DIVISOR),
         ),
     ],
-    excess: "Further steps of that hour are not recorded, and searches report the gap. The messages are not affected.",
+    excess: "Further steps in that hour are not recorded, and searches report the gap. The messages are not affected.",
 };
 
-/// Part of the traces. Each has its own memory and its own space in the database.
+/// A class of traces with its own buffers and its own storage budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
-    /// Messages of established accounts, of services, and of contacts of the recipient.
+    /// Messages from established accounts, services and the recipient's contacts.
     Known = 0,
-    /// Messages of all other senders.
+    /// Messages from all other senders.
     Strangers = 1,
-    /// Messages that rooms send to their occupants. One sender can cause very many.
+    /// Messages that rooms fan out to their occupants. A single sender can generate a large number of these.
     Rooms = 2,
 }
 
 impl Part {
     pub(super) const ALL: [Self; PARTS] = [Self::Known, Self::Strangers, Self::Rooms];
 
-    /// Its space in the database, in bytes.
+    /// Returns the partition's storage budget in bytes.
     pub(super) fn bytes_max(self, settings: TraceSettings) -> i64 {
         let quarter = i64::try_from(settings.max_bytes / 4).unwrap_or(i64::MAX / 4);
         match self {
@@ -87,28 +89,28 @@ impl Part {
     }
 }
 
-/// The steps of one node that are not written yet.
+/// This node's unwritten steps and quota usage.
 pub(crate) struct Buffers {
     settings: Mutex<TraceSettings>,
     is_on: AtomicBool,
-    /// Time at which the recording was switched on.
+    /// When tracing was last enabled.
     on_since: Mutex<Timestamp>,
     buckets: Vec<Bucket>,
-    /// Wakes the writer early.
+    /// Wakes the writer early when a buffer is half full.
     pub(super) half_full: Notify,
-    /// Secret that decides which senders have one share together.
+    /// Secret seed for the hash that maps senders to quotas.
     seed: u32,
-    /// Size of the share of a known sender in bytes.
+    /// A known sender's quota in bytes.
     share_bytes: AtomicUsize,
-    /// Used bytes of each share.
+    /// Bytes used from each quota.
     used: Vec<AtomicUsize>,
-    /// Number of the hour that `used` counts.
+    /// The hour that `used` applies to, counted from the Unix epoch.
     hour: AtomicI64,
-    /// Notes about shares that are used up. At most one for each share.
+    /// Notes about exhausted quotas, at most one per quota.
     notes: Mutex<Vec<TraceNote>>,
 }
 
-/// The buffers of one bucket, by part. They have a cache line of their own.
+/// One bucket's buffers, indexed by partition. Aligned to a cache line to avoid false sharing.
 #[derive(Default)]
 #[repr(align(128))]
 struct Bucket(Mutex<[Buffer; PARTS]>);
@@ -116,11 +118,11 @@ struct Bucket(Mutex<[Buffer; PARTS]>);
 #[derive(Default)]
 struct Buffer {
     steps: Vec<u8>,
-    /// Times of the first and the last step that found no room.
+    /// Times of the first and last step that were dropped because the buffer was full.
     lost: Option<(Timestamp, Timestamp)>,
 }
 
-/// Steps for the database, each with their part and bucket, and notes about those that are missing.
+/// The drained contents of the buffers: `(partition, bucket, steps)` blocks, and notes about dropped steps.
 #[derive(Default)]
 pub(super) struct Taken {
     pub(super) blocks: Vec<(Part, i64, Vec<u8>)>,
@@ -166,7 +168,7 @@ impl Buffers {
         *self.on_since.lock()
     }
 
-    /// Number of the share of a payer, which is a hash.
+    /// Returns the quota index for `payer`, which is the hash of the party being charged.
     pub(super) fn share_of(&self, part: Part, payer: i64) -> u16 {
         share_number(self.seed, part, payer)
     }
@@ -175,11 +177,12 @@ impl Buffers {
         self.used[usize::from(share)].load(Relaxed) < self.size_of(share)
     }
 
-    /// Adds a step, if its share and its buffer have room.
+    /// Buffers a step, or drops it if its quota is exhausted or its buffer is full.
     pub(super) fn add(&self, key: Key, at: Timestamp, step: Step, texts: Texts<'_>) {
         if !self.has_room(key.share) {
             return;
         }
+
         let mut buffers = self.buckets[usize::from(bucket_of(key.name.conversation()))].0.lock();
         let buffer = &mut buffers[key.part as usize];
         let before = buffer.steps.len();
@@ -189,6 +192,7 @@ impl Buffers {
         }
         let bytes = step::encode(&mut buffer.steps, key.name, at, step, texts);
         drop(buffers);
+
         if (before..before + bytes).contains(&(BUFFER_BYTES_MAX / 2)) {
             self.half_full.notify_one();
         }
@@ -198,7 +202,7 @@ impl Buffers {
         }
     }
 
-    /// Renews the shares if another hour has begun.
+    /// Resets the quotas if a new hour has begun.
     pub(super) fn note_time(&self, now: Timestamp) {
         let hour = now.as_duration().as_hours();
         if self.hour.swap(hour, Relaxed) != hour {
@@ -206,7 +210,7 @@ impl Buffers {
         }
     }
 
-    /// Takes all steps and notes.
+    /// Drains all steps and notes.
     pub(super) fn take(&self) -> Taken {
         let mut taken = Taken {
             blocks: Vec::new(),
@@ -246,7 +250,7 @@ impl Buffers {
         self.used.iter().for_each(|used| used.store(0, Relaxed));
     }
 
-    /// The subject of the note has the seed, the hour and the number of the share.
+    /// Records that a quota is exhausted. The note's subject packs the seed, the hour and the quota index.
     #[cold]
     fn note_used_up(&self, share: u16, at: Timestamp) {
         SHARES.count_refusal();
@@ -257,25 +261,25 @@ impl Buffers {
                 kind: TraceNoteKind::ShareUsed,
                 subject: i64::from(self.seed) << 32 | (hour & 0xffff) << 16 | i64::from(share),
                 first_at: at,
-                // The writer renews the shares a little after the hour.
+                // The writer resets the quotas shortly after the hour.
                 last_at: Timestamp::UNIX_EPOCH + SignedDuration::from_hours(hour + 1) + MINUTE,
             });
         }
     }
 }
 
-/// Bucket of a conversation.
+/// Returns the bucket for a conversation hash.
 pub(super) fn bucket_of(conversation: i64) -> u8 {
     conversation.to_le_bytes()[1] % BUCKETS
 }
 
-/// Whether a note of the kind [`TraceNoteKind::ShareUsed`] is about the share of this payer.
+/// Returns whether a [`TraceNoteKind::ShareUsed`] note refers to this payer's quota.
 pub(super) fn is_share_of(note: &TraceNote, part: Part, payer: i64) -> bool {
     let [low, high, _, _, seed @ ..] = note.subject.to_le_bytes();
     share_number(u32::from_le_bytes(seed), part, payer) == u16::from_le_bytes([low, high])
 }
 
-/// The part of a note of the kind [`TraceNoteKind::Overflow`] or [`TraceNoteKind::Evicted`].
+/// Returns the partition that a [`TraceNoteKind::Overflow`] or [`TraceNoteKind::Evicted`] note refers to.
 pub(super) fn part_of(note: &TraceNote) -> Part {
     let mut parts = Part::ALL.into_iter();
     parts
@@ -283,7 +287,8 @@ pub(super) fn part_of(note: &TraceNote) -> Part {
         .unwrap_or(Part::Known)
 }
 
-/// Multiply-shift hashing: nobody can choose an address that meets another one without knowing the seed.
+/// Maps a payer to a quota index by multiply-shift hashing. Without the seed, an attacker cannot pick a JID that
+/// collides with a victim's.
 fn share_number(seed: u32, part: Part, payer: i64) -> u16 {
     let factor = u64::from(seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let [.., low, high] = payer.cast_unsigned().wrapping_mul(factor).to_le_bytes();

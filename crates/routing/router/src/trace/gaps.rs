@@ -1,4 +1,6 @@
-//! Periods in which steps may be missing. A search must not say "nothing happened" about them.
+//! Finds the periods in which trace steps may be missing, so that a search does not imply that nothing happened.
+//!
+//! A *run* is a period during which one node was tracing continuously.
 
 use std::time::Duration;
 
@@ -13,15 +15,15 @@ use super::{
 };
 use crate::TraceSearch;
 
-/// Time after its last note by which a node that has failed has recorded its last step.
+/// Upper bound on the time between a crashed node's last run note and its last recorded step.
 const FAILED_WITHIN: Duration = IDLE.saturating_add(Duration::from_secs(10));
-/// Maximum number of gaps with one cause. The last one then covers all others.
+/// Maximum number of gaps reported per cause. The last one is extended to cover the rest.
 const GAPS_MAX: usize = 10;
 
 /// A period in which steps may be missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceGap {
-    /// Cause of the gap.
+    /// The reason steps may be missing.
     pub cause: GapCause,
     /// Start of the period.
     pub since: Timestamp,
@@ -29,30 +31,30 @@ pub struct TraceGap {
     pub until: Timestamp,
 }
 
-/// Cause of a gap.
+/// The reason for a gap in the traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GapCause {
-    /// Steps are not kept that long.
+    /// The period is older than the retention limit.
     TooOld,
-    /// No server was running, or traces were switched off.
+    /// No node was running, or tracing was disabled.
     NotRecorded,
-    /// A server has ended without writing its last steps.
+    /// A node stopped without writing its last steps.
     Crash,
-    /// A node has not written its latest steps for this search: it does not answer.
+    /// A node did not respond to this search's request to write its latest steps.
     SilentNode,
-    /// The database was too slow.
+    /// Steps were dropped because the database could not keep up.
     Overflow,
-    /// The database was too slow for the steps of strangers.
+    /// Steps for messages from strangers were dropped because the database could not keep up.
     OverflowOfStrangers,
-    /// The database was too slow for the steps of what rooms have sent.
+    /// Steps for messages from rooms were dropped because the database could not keep up.
     OverflowOfRooms,
-    /// One of the addresses has used up its share.
+    /// One of the parties exhausted its hourly quota.
     ShareUsed,
-    /// Steps were deleted for lack of space.
+    /// Steps were evicted to stay within the storage limit.
     Evicted,
-    /// Steps of strangers were deleted for lack of space.
+    /// Steps for messages from strangers were evicted to stay within the storage limit.
     EvictedOfStrangers,
-    /// Steps of what rooms have sent were deleted for lack of space.
+    /// Steps for messages from rooms were evicted to stay within the storage limit.
     EvictedOfRooms,
 }
 
@@ -63,8 +65,8 @@ impl TraceGap {
 }
 
 impl TraceSearch {
-    /// Finds the gaps within a period that may concern these addresses. `runs` has the present run of each node that
-    /// has written its steps, and `None` for the others.
+    /// Finds the gaps within a period that may affect `parties`. `runs` holds each node's current run ID, or `None` if
+    /// the node failed to write its steps.
     pub(super) async fn find_gaps(
         &self,
         parties: &[Jid; 2],
@@ -77,6 +79,7 @@ impl TraceSearch {
         if runs.contains(&None) {
             gaps.push(TraceGap::new(GapCause::SilentNode, since, until));
         }
+
         let gap = |cause, note: &TraceNote| TraceGap::new(cause, note.first_at, note.last_at);
         for (kind, causes) in [
             (
@@ -99,20 +102,22 @@ impl TraceSearch {
             let notes = notes(kind).await?;
             gaps.extend(notes.iter().map(|note| gap(causes[part_of(note) as usize], note)));
         }
+
         let payers = self.payers(parties);
         let is_payer = |note: &&TraceNote| payers.iter().any(|(part, payer)| is_share_of(note, *part, *payer));
         let used = notes(TraceNoteKind::ShareUsed).await?;
         gaps.extend(used.iter().filter(is_payer).map(|note| gap(GapCause::ShareUsed, note)));
+
         gaps.retain(|gap| gap.since <= until && gap.until >= since && gap.since <= gap.until);
         let within = |gap: TraceGap| TraceGap::new(gap.cause, gap.since.max(since), gap.until.min(until));
         Ok(merge(gaps.into_iter().map(within).collect()))
     }
 
-    /// All who may pay for steps between two addresses.
+    /// Returns every payer that the steps between two JIDs may have been charged to.
     fn payers(&self, parties: &[Jid; 2]) -> Vec<(Part, i64)> {
         let [one, other] = parties.each_ref().map(|party| trace_hash(party.bare_str()));
         let known = [one, other, conversation(one, other)].map(|payer| (Part::Known, payer));
-        // The origin of a guest was its host.
+        // A guest was charged to its host, which `origin` no longer reports once the guest has left.
         let origins = parties.iter().flat_map(|party| {
             let is_guest = party.local().is_some_and(protocol::sasl::anonymous::is_guest_name);
             [Some(self.trust_policy.origin(party)), is_guest.then(|| party.domain())]
@@ -123,7 +128,8 @@ impl TraceSearch {
     }
 }
 
-/// The ends of runs that have failed, and the times since `since` without any run. `all` is sorted by start.
+/// Returns the gaps at the end of crashed runs, and the periods after `since` that no run covers. `all` must be sorted
+/// by start time.
 fn gaps_of_runs(
     all: &[TraceNote],
     ended: &[TraceNote],
@@ -141,7 +147,7 @@ fn gaps_of_runs(
         } else if ended.iter().any(|end| end.subject == run.subject) {
             run.last_at
         } else {
-            // In a cluster, the next start may be that of another node.
+            // The next run only bounds the gap on a standalone node. In a cluster, it may belong to a peer.
             let next = all
                 .get(index + 1)
                 .filter(|next| is_standalone && next.first_at >= run.last_at);
@@ -154,7 +160,7 @@ fn gaps_of_runs(
     gaps
 }
 
-/// Joins gaps with the same cause that are close together, and sorts all by their starts.
+/// Merges nearby gaps that have the same cause, and sorts the result by start time.
 fn merge(mut gaps: Vec<TraceGap>) -> Vec<TraceGap> {
     gaps.sort_by_key(|gap| (gap.cause, gap.since));
     let mut merged: Vec<TraceGap> = Vec::new();

@@ -1,15 +1,14 @@
-//! Traces: the way of each message through the server, without its text. They answer "Where is my message?".
+//! Delivery traces record each message's path through the server, without its content, so that administrators can find
+//! out what happened to it.
 //!
-//! | topic | file |
-//! |---|---|
-//! | the messages that are traced, and the calls that record a step | here |
-//! | kinds of steps, and their encoding | `step` |
-//! | steps in memory, and the shares of senders | `buffers` |
-//! | writing blocks of steps, and deleting them | `writer` |
-//! | finding the messages of a conversation; gaps in the record | `search`, `gaps` |
+//! A trace consists of *steps*. Each step identifies its message by hashes of the sender, recipient and `id`, which any
+//! node can compute from the stanza. No trace context has to travel between nodes, and a message that is read from the
+//! log days later still belongs to the same trace.
 //!
-//! A step names its message by hashes of sender, recipient and `id`. Each node can compute them from the stanza. So
-//! stanzas carry nothing between nodes, and a message that is read from the log days later has the same name.
+//! - `step` defines the steps and their encoding.
+//! - `buffers` holds unwritten steps and enforces per-sender quotas.
+//! - `writer` stores and prunes blocks of steps.
+//! - `search` and `gaps` reconstruct a conversation's traces and report where they may be incomplete.
 
 mod buffers;
 mod gaps;
@@ -35,22 +34,23 @@ pub use step::Step;
 use step::{MessageName, Texts};
 use writer::Writer;
 
-/// Settings of traces.
+/// Delivery trace settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct TraceSettings {
-    /// A trace records the path of a message, but not its text. 0 turns tracing off and deletes existing traces.
-    #[property("trace.retention_days", "Keep message traces for", range = 0..=90)]
+    /// A delivery trace records the path of a message, but not its content. 0 disables tracing and deletes existing
+    /// traces.
+    #[property("trace.retention_days", "Delivery trace retention", range = 0..=90)]
     #[default(3)]
     pub keep_days: u32,
     /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Strangers
-    /// and chat rooms each get a quarter of the space.
-    #[property("trace.max_bytes", "Space for message traces", range = 1 << 24..=1 << 40)]
+    /// and rooms each get a quarter of the space.
+    #[property("trace.max_bytes", "Storage limit for delivery traces", range = 1 << 24..=1 << 40)]
     #[default(512 << 20)]
     pub max_bytes: u64,
 }
 
-/// Handle for recording steps of one message, also when its stanza is gone. The default one records nothing.
+/// A handle for recording a message's steps, even after the stanza is gone. The default handle records nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Trace(Option<Key>);
 
@@ -58,14 +58,14 @@ pub struct Trace(Option<Key>);
 struct Key {
     name: MessageName,
     part: Part,
-    /// Number of the share that pays for the steps.
+    /// Index of the quota that the steps are charged to.
     share: u16,
-    /// Whether the handle is for a copy that the sender's own account gets.
+    /// Whether the handle is for a copy delivered to the sender's own account.
     is_for_sender: bool,
 }
 
 impl Trace {
-    /// Whether the message is traced.
+    /// Returns whether the message is being traced.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.0.is_some()
@@ -106,39 +106,39 @@ impl Tracer {
         }
     }
 
-    /// Records a step of a message. Does nothing for other stanzas, and for messages that no person reads.
+    /// Records a step for a message. Does nothing for other stanzas, or for messages without user-visible content.
     pub fn trace(&self, stanza: &Stanza, step: Step) {
         self.trace_step(self.trace_of(stanza), step, "");
     }
 
-    /// Records that a message is refused with an error of this server.
+    /// Records that this server rejected a message with `error`.
     pub fn trace_refusal(&self, stanza: &Stanza, error: &StanzaError) {
         let (trace, condition) = (self.trace_of(stanza), error.condition.as_str());
-        match error.text.as_ref().filter(|_| trace.is_recorded()) {
-            Some(text) => self.trace_step(trace, Step::Refused, &format!("{condition}: {text}")),
-            None => self.trace_step(trace, Step::Refused, condition),
+        match &error.text {
+        Some(text) if trace.is_recorded() => self.trace_step(trace, Step::Refused, &format!("{condition}: {text}")),
+        _ => self.trace_step(trace, Step::Refused, condition),
         }
     }
 
-    /// Records that a message is refused because it is malformed or too large. Its content may be missing.
+    /// Records that a message was rejected as malformed or too large. `stanza` may be missing its content.
     pub fn trace_malformed(&self, stanza: &Stanza, error: &StanzaError) {
         if matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error) {
             let trace = self.name_trace(stanza, None);
             self.trace_step(trace, Step::Malformed, stanza.id.as_deref().unwrap_or_default());
-            // The text may quote the stanza.
+            // Omit the error text, which may quote the stanza.
             self.trace_step(trace, Step::Refused, error.condition.as_str());
         }
     }
 
-    /// Records a step that each message to another server or a component takes. The copies that a room sends to its
-    /// occupants are left out.
+    /// Records a step for a message to a remote server or a component. Skips the copies that a room fans out to its
+    /// occupants.
     pub fn trace_outgoing(&self, stanza: &Stanza, step: Step) {
         if !self.is_for_all_occupants(stanza) {
             self.trace(stanza, step);
         }
     }
 
-    /// The handle for steps of a message.
+    /// Returns the trace handle for a message.
     pub fn trace_of(&self, stanza: &Stanza) -> Trace {
         match is_for_users(stanza) {
             true => self.name_trace(stanza, None),
@@ -146,14 +146,14 @@ impl Tracer {
         }
     }
 
-    /// Records a step. `detail` must never be text of a message; [`Step`] says what it is.
+    /// Records a step. [`Step`] documents what `detail` contains, which must never be message content.
     fn trace_step(&self, trace: Trace, step: Step, detail: &str) {
         if let Some(key) = trace.0 {
             self.record(key, step, Texts::of(None, detail));
         }
     }
 
-    /// Records a step at one device of an account: a resource, or nothing if that is not known.
+    /// Records a step for one of an account's devices. `resource` is empty if it is unknown.
     pub fn trace_device(&self, trace: Trace, step: Step, resource: &str, detail: &str) {
         let texts = Texts {
             resource,
@@ -162,12 +162,12 @@ impl Tracer {
         self.record_for_device(trace, step, texts);
     }
 
-    /// Records a step of a message at a session, with the name of its software.
+    /// Records a step for a session, including the name of its client software.
     pub fn trace_session(&self, session: &Session, stanza: &Stanza, step: Step) {
         self.record_for_device(self.trace_at(session, stanza), step, Texts::of(Some(session), ""));
     }
 
-    /// Records that a stanza is written to the connection of a session.
+    /// Records that a stanza was written to a session's connection.
     pub fn trace_sent(&self, session: &Session, delivery: &mut Delivery) {
         let trace = self.trace_of_delivery(session, delivery);
         delivery.trace = Some(trace);
@@ -180,14 +180,15 @@ impl Tracer {
         }
     }
 
-    /// Records another step of a stanza for a session.
+    /// Records a subsequent step for a stanza that was queued for a session.
     pub fn trace_delivery(&self, session: &Session, delivery: &Delivery, step: Step) {
         self.trace_device(self.trace_of_delivery(session, delivery), step, session.resource(), "");
     }
 
-    /// Records that a room has sent a message to its occupants. `message` is the one that the room got.
+    /// Records that a room has fanned out a message to its occupants. `message` is the stanza that the room received.
     pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
         let Some(key) = self.trace_of(message).0 else { return };
+        // Also record the fan-out as a message from the room to itself, so that a search for any occupant finds it.
         let mut of_room = key;
         of_room.name.from = key.name.to;
         if is_stored {
@@ -198,7 +199,7 @@ impl Tracer {
         }
     }
 
-    /// Records the first step of a stanza that is routed.
+    /// Records the first step for a stanza that enters the router.
     pub(crate) fn begin_trace(&self, flow: &mut Flow<'_>) {
         let stanza = &flow.stanza;
         if self.is_for_all_occupants(stanza) {
@@ -213,6 +214,7 @@ impl Tracer {
         let (Some(key), Some(from)) = (trace.0, &stanza.from) else {
             return;
         };
+
         let step = match sender {
             Some(_) => Step::FromClient,
             None if self.services.is_local(from.domain()) => Step::FromService,
@@ -225,15 +227,15 @@ impl Tracer {
         self.record(key, step, texts);
     }
 
-    /// Decides again whether the sender is known, now that the recipient's contacts are in memory.
+    /// Reclassifies a presumed stranger now that the recipient's contacts are loaded.
     pub(crate) fn review_trace(&self, flow: &mut Flow<'_>) {
         if matches!(flow.trace, Some(Trace(Some(key))) if key.part == Part::Strangers) {
             flow.trace = Some(self.name_trace(&flow.stanza, None));
         }
     }
 
-    /// Records an error of a client, a component or another server as a step of the message that it answers. Its text is
-    /// left out: it may quote the message.
+    /// Records an error from a client, component or remote server as a step of the message that caused it. The error
+    /// text is omitted, because it may quote the message.
     pub(crate) fn trace_returned_error(&self, stanza: &Stanza) {
         if stanza.kind == Kind::Message(MessageType::Error)
             && let Some(mut key) = self.name_trace(stanza, None).0
@@ -244,12 +246,12 @@ impl Tracer {
         }
     }
 
-    /// Records a step of a stanza that is being routed.
+    /// Records a step for a stanza that is being routed.
     pub fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
         self.trace_step(flow.trace.unwrap_or_else(|| self.trace_of(&flow.stanza)), step, "");
     }
 
-    /// Gives a stanza for a session the trace of its message, if that is known. Records it if the stanza has to wait.
+    /// Attaches the message's trace, if known, to a delivery. Records a waiting step if the session is disconnected.
     pub(crate) fn with_trace(&self, session: &Session, mut delivery: Delivery, trace: Option<Trace>) -> Delivery {
         delivery.trace = trace;
         if !session.stats.is_connected() {
@@ -267,7 +269,8 @@ impl Tracer {
         }
     }
 
-    /// The trace of a stanza for a session. That of a carbon is the trace of the message in it.
+    /// Returns the trace for a stanza that is delivered to a session. A carbon uses the trace of the message that it
+    /// wraps.
     fn trace_at(&self, session: &Session, stanza: &Stanza) -> Trace {
         let may_be_carbon = matches!(stanza.kind, Kind::Message(_))
             && stanza.from.as_ref() == Some(&session.account.jid)
@@ -278,13 +281,13 @@ impl Tracer {
         }
     }
 
-    /// The trace of a message that an account has received or sent.
+    /// Returns the trace for a message that `account` sent or received.
     pub(crate) fn trace_for(&self, account: &Account, message: &Stanza) -> Trace {
         let is_for_sender = (message.to.as_ref()).is_some_and(|to| to.bare_str() != account.jid.as_str());
         Trace(self.trace_of(message).0.map(|key| Key { is_for_sender, ..key }))
     }
 
-    /// Whether a local room sends this message to each occupant. A step for each of them would cost too much.
+    /// Returns whether this is a local room's fan-out copy for one occupant. Tracing each copy would be too expensive.
     fn is_for_all_occupants(&self, stanza: &Stanza) -> bool {
         stanza.kind == Kind::Message(MessageType::Groupchat)
             && stanza
@@ -293,18 +296,21 @@ impl Tracer {
                 .is_some_and(|from| self.trust_policy.is_relay(from))
     }
 
-    /// The trace of any message. `sender` is its account, if that is at hand.
+    /// Builds the trace handle for a message regardless of its content. `sender` is the sending account, if available.
     fn name_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
-        let is_traced = self.buffers.is_on() && sender.is_none_or(|sender| !sender.is_self_test);
-        let Some(from) = stanza.from.as_ref().filter(|_| is_traced) else {
+        if !self.buffers.is_on() || sender.is_some_and(|sender| sender.is_self_test) {
+        return Trace::default();
+        }
+        let Some(from) = &stanza.from else {
             return Trace::default();
         };
+
         let to = stanza.to.as_ref().unwrap_or(from);
         let name = MessageName::new(from, to, stanza.id.as_deref());
         let is_known = sender.map_or_else(|| self.is_known(from, to), |sender| self.is_established(sender));
         let (part, payer) = match is_known {
             true if sender.is_none() && self.is_from_room(stanza.kind, from, to) => {
-                // A remote domain can invent occupants.
+                // Charge remote occupants by domain, because a remote server can invent any number of them.
                 let is_local = self.hosts.contains(to.domain());
                 let payer = if is_local {
                     name.conversation()
@@ -325,14 +331,14 @@ impl Tracer {
         }))
     }
 
-    /// Whether a room, here or elsewhere, sends a message for all to one occupant.
+    /// Returns whether this is a groupchat message from a local or remote room to one occupant.
     fn is_from_room(&self, kind: Kind, from: &Jid, to: &Jid) -> bool {
         kind == Kind::Message(MessageType::Groupchat)
             && !self.hosts.contains(from.domain())
             && !self.trust_policy.is_relay(to)
     }
 
-    /// Whether a sender is an established account, a service of this server, or a contact of an established recipient.
+    /// Returns whether the sender is an established account, a local service, or a contact of an established recipient.
     fn is_known(&self, from: &Jid, to: &Jid) -> bool {
         let online = |jid: &Jid| Some(self.directory.sessions(jid.bare_str()).first()?.account.clone());
         if self.services.is_local(from.domain()) {
@@ -342,13 +348,13 @@ impl Tracer {
         recipient.is_some_and(|recipient| recipient.knows(from.bare_str()) && self.is_established(&recipient))
     }
 
-    /// Whether an account is neither young nor a guest. Anybody can have many of those.
+    /// Returns whether an account is neither new nor a guest, both of which an attacker can create in bulk.
     fn is_established(&self, account: &Account) -> bool {
         !account.is_anonymous && self.accounts.young_limits(account).is_none()
     }
 
-    /// Records a step that the recipient can repeat at will. The conversation pays for it, so that nobody can use up the
-    /// share of a contact.
+    /// Records a step that the recipient can trigger repeatedly. It is charged to the conversation, so that a recipient
+    /// cannot exhaust a contact's quota.
     fn record_for_device(&self, trace: Trace, step: Step, texts: Texts<'_>) {
         let buffers = &self.buffers;
         let Some(mut key) = trace.0.filter(|key| buffers.has_room(key.share)) else {
@@ -365,7 +371,7 @@ impl Tracer {
         self.buffers.add(key, self.storage.now(), step, texts);
     }
 
-    /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
+    /// Records that a session fetched a message from the archive, unless the rest of its trace has already expired.
     pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
         if self.storage.clock().time_of(row) >= self.trace_horizon() {
             self.trace_session(session, message, Step::Fetched);
@@ -373,7 +379,7 @@ impl Tracer {
     }
 }
 
-/// Whether a stanza is a message that a person reads. Chat states, receipts and notifications are not.
+/// Returns whether a stanza is a message with user-visible content, unlike chat states, receipts and notifications.
 fn is_for_users(stanza: &Stanza) -> bool {
     let is_content = |child: &Child| {
         child.is("body", ns::CLIENT)

@@ -1,4 +1,4 @@
-//! Finds the messages between two addresses, each with its steps.
+//! Reconstructs the delivery traces of the messages between two JIDs.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -18,74 +18,75 @@ use super::{
 };
 use crate::{ClusterState, Core, Forwarder, Router, Tracer, TrustPolicy};
 
-/// Timeout for another node to write its steps.
+/// Time allowed for a peer to write its steps.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of steps that a search takes from one bucket.
+/// Maximum number of steps that a search reads from one bucket.
 const READ_STEPS_MAX: usize = 50_000;
-/// Maximum number of messages in an answer.
+/// Maximum number of messages in a result.
 const MESSAGES_MAX: usize = 200;
-/// Maximum number of steps of one message in an answer.
+/// Maximum number of steps per message in a result.
 const STEPS_MAX: usize = 200;
-/// Time in which the copies of a message for several devices arrive.
+/// Window within which per-device copies are treated as a single message.
 const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
-/// A search for the messages between two addresses, in both directions.
+/// A query for the messages between two JIDs, in both directions.
 #[derive(Debug, Clone)]
 pub struct TraceQuery {
-    /// The addresses. Their resources do not matter.
+    /// The two JIDs. Resources are ignored.
     pub parties: [Jid; 2],
     /// Start of the period in which the messages were sent.
     pub since: Timestamp,
-    /// End of that period. Later steps of the messages are found, too.
+    /// End of that period. Later steps of matching messages are still included.
     pub until: Timestamp,
-    /// If there are too many messages, those next to this time are returned.
+    /// If too many messages match, those closest to this time are returned.
     pub near: Timestamp,
 }
 
 /// Result of a search.
 #[derive(Debug, Clone, Default)]
 pub struct FoundTraces {
-    /// The messages, the oldest first.
+    /// The matching messages, oldest first.
     pub messages: Vec<FoundMessage>,
-    /// Periods in which steps of these addresses may be missing.
+    /// Periods in which steps for these JIDs may be missing.
     pub gaps: Vec<TraceGap>,
-    /// Whether messages or steps were left out, because there are too many.
+    /// Whether messages or steps were omitted because there were too many.
     pub has_more: bool,
-    /// Days for which steps are kept; 0 if none are recorded.
+    /// The retention period in days, or 0 if tracing is disabled.
     pub keep_days: u32,
 }
 
-/// A message with its way.
+/// One message's delivery trace.
 #[derive(Debug, Clone)]
 pub struct FoundMessage {
-    /// Index of its sender in [`TraceQuery::parties`].
+    /// The sender's index in [`TraceQuery::parties`].
     pub sender: usize,
-    /// The start of the `id` that its sender has chosen, if that is known.
+    /// The message's `id` attribute, possibly truncated, if known.
     pub id: Option<String>,
-    /// Whether other messages have the same `id`, or none. Their steps may then be mixed up.
+    /// Whether several messages share the same `id` or have none, in which case their steps may be mixed up.
     pub is_ambiguous: bool,
-    /// Its steps in order. There is at least one.
+    /// The steps in order. Never empty.
     pub steps: Vec<FoundStep>,
 }
 
-/// A step of a message. Its texts have printable characters only, and may be empty.
+/// One step in a delivery trace. Its strings contain only printable characters and may be empty.
 #[derive(Debug, Clone)]
 pub struct FoundStep {
     /// When the step happened.
     pub at: Timestamp,
-    /// Kind of the step.
+    /// The kind of step.
     pub step: Step,
-    /// Whether the step is about a copy for the sender's own account.
+    /// Whether the step concerns a copy for the sender's own account.
     pub is_of_sender: bool,
-    /// Resource of the device.
+    /// The device's resource.
     pub resource: String,
-    /// Software of the device.
+    /// The device's client software.
     pub software: String,
     /// See [`Step`].
     pub detail: String,
 }
 
-/// Asks a node to write its steps before a search. It returns its run number, or `None` if they are not in the database.
+/// Asks a node to write its buffered steps before a search. The response is its run ID, or `None` if the steps were not
+/// written.
 #[derive(Serialize, Deserialize)]
 struct WriteSteps;
 
@@ -93,7 +94,7 @@ base::rpc::requests! {
     "trace.write-steps": WriteSteps => Option<i64>;
 }
 
-/// Steps by the index of the sender and the hash of the `id`.
+/// Steps grouped by sender index and `id` hash.
 type StepsByName = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
 
 /// Searches the delivery traces of all nodes.
@@ -116,22 +117,24 @@ impl TraceSearch {
         }
     }
 
-    /// Finds the messages between two addresses, on all nodes.
+    /// Finds the traces of the messages between two JIDs, across all nodes.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn find_traces(&self, query: &TraceQuery) -> Result<FoundTraces, StorageError> {
         let keep_days = self.tracer.buffers.settings().keep_days;
         if keep_days == 0 {
             return Ok(FoundTraces::default());
         }
+
         let answers = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
         let mut runs: Vec<_> = answers.into_iter().map(Option::flatten).collect();
         runs.push(self.tracer.write_steps(false).await?);
+
         let now = self.storage.now();
         let since = query.since.max(self.tracer.trace_horizon().min(now));
         let (steps, is_cut) = self.read_steps(query, since).await?;
-        let mut messages: Vec<_> = steps.into_iter().flat_map(|((by, _), it)| split(by, it)).collect();
+        let mut messages: Vec<_> = steps.into_iter().flat_map(|((sender, _), steps)| split(sender, steps)).collect();
         messages.retain(|message| message.steps[0].at <= query.until);
         let has_more = keep_nearest(&mut messages, query.near) || is_cut;
 
@@ -151,11 +154,11 @@ impl TraceSearch {
         })
     }
 
-    /// Reads the steps since a time. Also returns whether there were too many.
+    /// Reads the matching steps from `since` onward. Also returns whether the result was truncated.
     async fn read_steps(&self, query: &TraceQuery, since: Timestamp) -> Result<(StepsByName, bool), StorageError> {
         let [one, other] = query.parties.each_ref().map(|party| trace_hash(party.bare_str()));
         let mut directions = vec![(one, other, 0), (other, one, 1)];
-        // A room records a message for all occupants as one to itself.
+        // A room records its fan-out as a message to itself.
         for (room, party) in [one, other].into_iter().enumerate() {
             directions.extend(
                 self.trust_policy
@@ -169,6 +172,7 @@ impl TraceSearch {
                 .find(|(from, to, _)| (*from, *to) == (name.from, name.to));
             found.map(|(_, _, sender)| *sender)
         };
+
         let buckets = directions
             .iter()
             .map(|(from, to, _)| bucket_of(conversation(*from, *to)));
@@ -211,36 +215,37 @@ impl FoundStep {
     }
 }
 
-/// Replaces characters that could control a terminal, or turn the direction of the text around them.
+/// Replaces characters that could control a terminal or change the direction of the surrounding text.
 fn printable(text: &[u8]) -> String {
     let is_printable = |character: char| !character.is_control() && character.escape_debug().len() <= 2;
     String::from_utf8_lossy(text).replace(|character| !is_printable(character), "\u{fffd}")
 }
 
-/// Divides the steps with one name into messages. There are several if the sender repeats an `id`, or uses none.
+/// Splits the steps that share a message key into messages. There are several if the sender reuses or omits the `id`.
 fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
-    // Alone, these belong to an earlier message, or to a chat state.
+    // On their own, these steps belong to an earlier message or to a chat state.
     if (steps.iter()).all(|step| matches!(step.step, Step::ErrorReturned | Step::Fetched)) {
         return Vec::new();
     }
+
     steps.sort_by_key(|step| step.at);
-    // A message of a local room for all occupants begins with its distribution.
+    // The trace of a local room's fan-out starts at the distribution step.
     let has_first = steps.iter().any(|step| step.step.is_first());
     let is_start = |step: &FoundStep| step.step.is_first() || !has_first && step.step == Step::Distributed;
     let (mut firsts, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(is_start);
-    // A room sends a message once for each device.
+    // Collapse the copies that a room sends to each device.
     firsts.dedup_by(|next, first| {
         next.step != Step::FromClient && next.resource != first.resource && next.at < first.at + REPEAT_WINDOW
     });
+
     let is_ambiguous = firsts.len() > 1;
     let starts: Vec<Timestamp> = firsts.iter().map(|first| first.at).collect();
     let message = |mut first: Option<FoundStep>| FoundMessage {
         sender,
-        id: (first
-            .as_mut()
-            .filter(|_| has_first)
-            .map(|it| std::mem::take(&mut it.detail)))
-        .filter(|id| !id.is_empty()),
+        id: match &mut first {
+        Some(step) if has_first && !step.detail.is_empty() => Some(std::mem::take(&mut step.detail)),
+        _ => None,
+        },
         is_ambiguous,
         steps: first.map(without_addressed_device).into_iter().collect(),
     };
@@ -248,6 +253,8 @@ fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     if messages.is_empty() {
         messages.push(message(None));
     }
+
+    // Assign each remaining step to the earliest message that is waiting for it, or else to the latest message.
     for step in others {
         let latest = starts.partition_point(|start| *start <= step.at).saturating_sub(1);
         let waiting = (latest.saturating_sub(MESSAGES_MAX)..latest).find(|index| is_next(&messages[*index], &step));
@@ -256,7 +263,8 @@ fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     messages
 }
 
-/// A first step from elsewhere has the resource that the message was sent to. It only tells copies apart.
+/// Clears the resource on a first step that did not come from a local client. It holds the addressed resource, which
+/// only serves to distinguish copies.
 fn without_addressed_device(mut first: FoundStep) -> FoundStep {
     if first.step != Step::FromClient {
         first.resource.clear();
@@ -264,7 +272,7 @@ fn without_addressed_device(mut first: FoundStep) -> FoundStep {
     first
 }
 
-/// Whether an earlier message waits for this step. Devices and servers get messages in order.
+/// Returns whether `message` is waiting for the step `next`. Relies on devices and servers receiving messages in order.
 fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
     let awaited = match next.step {
         Step::Sent | Step::SentAsCarbon => &[
@@ -280,6 +288,7 @@ fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
         Step::AcknowledgedByServer => &[Step::SentToServer],
         _ => return false,
     };
+
     let is_push = |step: Step| (Step::Pushed as u8..Step::Refused as u8).contains(&(step as u8));
     let mut steps = message
         .steps
@@ -296,10 +305,11 @@ fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
     last.is_some_and(|last| awaited.contains(&last.step))
 }
 
-/// Keeps as many messages and steps as an answer may have, the oldest first. Returns whether any were removed.
+/// Truncates the result to the messages closest to `near`, sorted oldest first. Returns whether any messages or steps
+/// were dropped.
 fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
     let has_more = messages.len() > MESSAGES_MAX || messages.iter().any(|message| message.steps.len() > STEPS_MAX);
-    // The messages of a busy room must not hide those of the person who is asked about.
+    // Rank room fan-out last, so that a busy room cannot crowd out the user's own messages.
     messages.sort_by_key(|it| {
         (
             it.steps[0].step == Step::Distributed,

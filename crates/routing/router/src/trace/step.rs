@@ -1,4 +1,4 @@
-//! Kinds of steps, and their encoding in blocks.
+//! The kinds of trace steps, and their binary encoding.
 
 use jiff::Timestamp;
 use protocol::Jid;
@@ -6,26 +6,26 @@ use storage::trace_hash;
 
 use crate::Session;
 
-/// Maximum sizes of the texts of a step, in bytes. Senders choose most of them.
+/// Maximum sizes in bytes of a step's strings, most of which are controlled by the sender.
 const RESOURCE_BYTES_MAX: usize = 48;
 const SOFTWARE_BYTES_MAX: usize = 32;
 const ID_BYTES_MAX: usize = 40;
 const DETAIL_BYTES_MAX: usize = 160;
-/// Size of an encoded step without its texts: the name of the message, the time, the kind, and three lengths.
+/// Size of a step's fixed header: the message key, timestamp, kind and three string lengths.
 const HEAD_BYTES: usize = 32;
-/// Bit beside the kind of a step: the device is one of the sender. So kinds have numbers below it.
+/// Flag in the kind byte that marks the device as the sender's. Step numbers must stay below it.
 const OF_SENDER: u8 = 128;
 
 macro_rules! steps {
     ($($(#[$doc:meta])+ $step:ident = $number:literal $name:literal,)+) => {
-        /// Something that has happened to a message. The numbers are stored, so they never change.
+        /// An event in a message's delivery. The discriminants are stored, so they must never change.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Step {
             $($(#[$doc])+ $step = $number,)+
         }
 
         impl Step {
-            /// Name for programs, such as `stored-offline`.
+            /// Returns the machine-readable name, such as `stored-offline`.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self {
@@ -33,7 +33,7 @@ macro_rules! steps {
                 }
             }
 
-            /// `None` for a step of a later version.
+            /// Returns `None` for a step added in a later release.
             fn from_number(number: u8) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$step),)+
@@ -45,100 +45,100 @@ macro_rules! steps {
 }
 
 steps! {
-    /// A client of this server has sent it. The detail is its `id`, as in the next three steps.
+    /// Received from a local client. For this and the next three steps, the detail is the message's `id`.
     FromClient = 1 "from-client",
-    /// Another server has sent it.
+    /// Received from a remote server.
     FromServer = 2 "from-server",
-    /// This server, one of its rooms or a component has sent it.
+    /// Sent by this server, one of its rooms or a component.
     FromService = 3 "from-service",
-    /// It has arrived, but is too large or not valid.
+    /// Received, but invalid or too large.
     Malformed = 4 "malformed",
-    /// It is in the archive of its sender.
+    /// Added to the sender's archive.
     ArchivedForSender = 10 "archived-for-sender",
-    /// It is in the archive of its recipient.
+    /// Added to the recipient's archive.
     Archived = 11 "archived",
-    /// It is stored until a client acknowledges it.
+    /// Stored until a client acknowledges it.
     Stored = 12 "stored",
-    /// No session takes it, and it is stored for the next one.
+    /// Stored in the offline queue, because no session accepted it.
     StoredOffline = 13 "stored-offline",
-    /// It is held as a message of a stranger.
+    /// Held because it came from a stranger.
     Held = 14 "held",
-    /// It is no longer held.
+    /// Released after being held.
     Released = 15 "released",
-    /// It waits for a session that has no connection.
+    /// Queued for a disconnected session.
     Waiting = 20 "waiting",
-    /// It is written to the connection of a session.
+    /// Written to a session's connection.
     Sent = 21 "sent",
-    /// A carbon of it is written to the connection of a session.
+    /// Written to a session's connection as a carbon.
     SentAsCarbon = 22 "sent-as-carbon",
-    /// The client has acknowledged it (XEP-0198).
+    /// Acknowledged by the client (XEP-0198).
     Acknowledged = 23 "acknowledged",
-    /// The socket has taken it, and the client sends no acknowledgements.
+    /// Flushed to the socket of a client that does not send acks.
     Written = 24 "written",
-    /// The session has ended or given up its queue before its client acknowledged it.
+    /// Still unacknowledged when the session ended or discarded its queue.
     NotAcknowledged = 25 "not-acknowledged",
-    /// A client has fetched it from the archive.
+    /// Fetched from the archive by a client.
     Fetched = 26 "fetched",
-    /// A sleeping session has dropped it. The device finds it in the log or in its room after its next login.
+    /// Dropped by a hibernating session. The device retrieves it from the log or the room after its next login.
     LeftForLogin = 27 "left-for-login",
-    /// It waits for the stream to another server.
+    /// Queued for a remote server.
     QueuedForServer = 30 "queued-for-server",
-    /// It is written to a stream with acknowledgements.
+    /// Written to an s2s stream that uses acks.
     SentToServer = 31 "sent-to-server",
-    /// It is written to a stream without acknowledgements.
+    /// Written to an s2s stream that does not use acks.
     WrittenToServer = 32 "written-to-server",
-    /// The other server has acknowledged it.
+    /// Acknowledged by the remote server.
     AcknowledgedByServer = 33 "acknowledged-by-server",
-    /// It is handed to the connection of a component.
+    /// Passed to a component's connection.
     SentToComponent = 34 "sent-to-component",
-    /// It waits for a component that is not connected.
+    /// Queued for a disconnected component.
     QueuedForComponent = 35 "queued-for-component",
-    /// A room has sent it to all occupants. The detail is their number.
+    /// Sent to all occupants by a room. The detail is the number of occupants.
     Distributed = 40 "distributed",
-    /// It is in the history or the archive of a room.
+    /// Added to a room's history or archive.
     StoredInRoom = 41 "stored-in-room",
-    /// A room has passed it on to single recipients, under an address of its own.
+    /// Relayed by a room to individual recipients, from one of the room's own JIDs.
     PassedOnByRoom = 42 "passed-on-by-room",
-    /// A notification is due. The detail is the push service.
+    /// A push notification was triggered. The detail is the push service.
     Pushed = 50 "pushed",
-    /// The push service has accepted the notification. The detail is the service.
+    /// The push service accepted the notification. The detail is the service.
     PushAccepted = 51 "push-accepted",
-    /// The push service has not accepted the notification. The detail is the service and its answer.
+    /// The push service did not accept the notification. The detail is the service and its response.
     PushFailed = 52 "push-failed",
-    /// No notification is sent, because no device has registered for them.
+    /// No push notification was sent, because no device is registered.
     NoPushService = 53 "no-push-service",
-    /// No notification is sent, because this kind of message wakes no device.
+    /// No push notification was sent, because this kind of message does not wake devices.
     NoPushForKind = 54 "no-push-for-kind",
-    /// No notification is sent, because a limit for them is reached.
+    /// No push notification was sent, because a notification limit was reached.
     NoPushAtLimit = 55 "no-push-at-limit",
-    /// This server has refused it. The detail is the error.
+    /// Rejected by this server. The detail is the error.
     Refused = 60 "refused",
-    /// A client, a component or another server has answered with an error. The detail is its condition.
+    /// Bounced by a client, component or remote server. The detail is the error condition.
     ErrorReturned = 61 "error-returned",
-    /// Its sender or its recipient is on the block list of the server.
+    /// The sender or recipient is on the server-wide blocklist.
     BlockedByServer = 62 "blocked-by-server",
-    /// Its recipient has blocked its sender.
+    /// The recipient has blocked the sender.
     BlockedByRecipient = 63 "blocked-by-recipient",
-    /// The account of its recipient does not exist.
+    /// The recipient's account does not exist.
     UnknownAccount = 64 "unknown-account",
-    /// The quota of offline messages has no room for it.
+    /// The recipient's offline quota is full.
     QuotaFull = 65 "quota-full",
-    /// The inbox of a session has no room for it.
+    /// A session's inbox is full.
     InboxFull = 66 "inbox-full",
-    /// No session takes it, and the settings or its kind forbid storing it.
+    /// No session accepted the message, and its type or the settings do not allow storing it.
     NotStored = 67 "not-stored",
-    /// Its sender has reached a limit for strangers.
+    /// The sender has reached a limit for strangers.
     RateExceeded = 68 "rate-exceeded",
 }
 
 impl Step {
-    /// Whether the step says that the message is refused or dropped, or why.
+    /// Returns whether the step reports that, or why, the message was rejected or dropped.
     #[must_use]
     pub fn is_refusal(self) -> bool {
         self as u8 >= Self::Refused as u8
     }
 
-    /// Whether the way of a message begins with this step.
+    /// Returns whether this step starts a trace.
     #[must_use]
     pub fn is_first(self) -> bool {
         matches!(
@@ -148,7 +148,7 @@ impl Step {
     }
 }
 
-/// Hashes of the bare JIDs and of the `id` of a message.
+/// Identifies a message by hashes of its bare JIDs and its `id`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct MessageName {
     pub(super) from: i64,
@@ -166,7 +166,7 @@ impl MessageName {
         }
     }
 
-    /// A hash of both addresses, which is the same in both directions.
+    /// Returns a hash of both JIDs that is the same in either direction.
     pub(super) fn conversation(self) -> i64 {
         conversation(self.from, self.to)
     }
@@ -177,10 +177,10 @@ pub(super) fn conversation(one: i64, other: i64) -> i64 {
     one.wrapping_add(other)
 }
 
-/// Device and detail of a step. Each text may be empty.
+/// The device and detail recorded with a step. Any of the strings may be empty.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Texts<'a> {
-    /// Whether the device is one of the sender, and not of the recipient.
+    /// Whether the device belongs to the sender rather than the recipient.
     pub(super) is_of_sender: bool,
     pub(super) resource: &'a str,
     pub(super) software: &'a str,
@@ -198,20 +198,20 @@ impl<'a> Texts<'a> {
     }
 }
 
-/// A step in a block.
+/// A borrowed view of one encoded step in a block.
 pub(super) struct Encoded<'a> {
     pub(super) name: MessageName,
     pub(super) at: Timestamp,
-    /// `None` for a step of a later version.
+    /// `None` for a step added in a later release.
     pub(super) step: Option<Step>,
     pub(super) is_of_sender: bool,
-    /// Resource, software and detail. They may end within a character.
+    /// The resource, software and detail. Truncation may have split a UTF-8 sequence.
     pub(super) texts: [&'a [u8]; 3],
-    /// The whole step.
+    /// The step's complete encoding.
     pub(super) bytes: &'a [u8],
 }
 
-/// Appends a step to a block, and returns its size. Long texts are cut.
+/// Appends a step to a block, truncating long strings. Returns the encoded size.
 pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: Timestamp, step: Step, texts: Texts<'_>) -> usize {
     let kind = step as u8 | if texts.is_of_sender { OF_SENDER } else { 0 };
     let detail_max = if step.is_first() {
@@ -225,13 +225,15 @@ pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: Timestamp, step
         (texts.detail, detail_max),
     ];
     let texts = texts.map(|(text, max)| &text.as_bytes()[..text.len().min(max)]);
+
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&name.from.to_le_bytes());
     head[8..16].copy_from_slice(&name.to.to_le_bytes());
     head[16..24].copy_from_slice(&at.as_microsecond().to_le_bytes());
     head[24..28].copy_from_slice(&name.id);
     head[28] = kind;
-    head[29..].copy_from_slice(&texts.map(|text| u8::try_from(text.len()).expect("the limits fit into a byte")));
+    head[29..].copy_from_slice(&texts.map(|text| u8::try_from(text.len()).expect("the length limits fit in a byte")));
+
     let before = block.len();
     block.extend_from_slice(&head);
     for text in texts {
@@ -240,7 +242,7 @@ pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: Timestamp, step
     block.len() - before
 }
 
-/// The steps of a block.
+/// Iterates over the steps in a block.
 pub(super) fn decode(mut block: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
     std::iter::from_fn(move || {
         let (from, rest) = block.split_first_chunk()?;

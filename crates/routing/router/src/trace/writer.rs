@@ -1,4 +1,6 @@
-//! Writes the steps of this node to the database, and deletes old steps and those of deleted accounts.
+//! Writes this node's trace steps to the database, and prunes expired steps and those of deleted accounts.
+//!
+//! The writer also records *runs*, the periods during which this node was tracing, so that searches can detect gaps.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -13,58 +15,58 @@ use super::{
 };
 use crate::Tracer;
 
-/// Maximum time between two writes. A crash loses the steps since the last one.
+/// Maximum interval between writes. A crash loses the steps recorded since the last write.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after which a node without steps notes that it still runs.
+/// Interval at which an idle node records that it is still running.
 pub(super) const IDLE: Duration = Duration::from_secs(60);
-/// Time in which all nodes have written the last steps of a deleted account.
+/// Time allowed for all nodes to write a deleted account's final steps.
 const SETTLED: Duration = Duration::from_secs(5 * 60);
 
-/// State of the writes of one node.
+/// The state of this node's trace writer.
 #[derive(Default)]
 pub(crate) struct Writer {
-    /// The last note about the present run; `None` while nothing is recorded.
+    /// The latest note for the current run, or `None` while tracing is disabled.
     run: Option<TraceNote>,
-    /// Steps and notes whose write has not succeeded yet. Newer ones wait in the buffers.
+    /// Steps and notes that have yet to be written successfully. Newer ones stay in the buffers until then.
     blocks: Vec<TraceBlock>,
     notes: Vec<TraceNote>,
 }
 
-/// Time of the deletion of accounts, by the hashes of their JIDs.
+/// The deletion times of accounts, keyed by JID hash.
 pub(super) struct Erased(HashMap<i64, Timestamp>);
 
 impl Tracer {
-    /// Replaces the settings of traces. They hold from the next stanza on.
+    /// Replaces the trace settings, effective from the next stanza.
     pub fn set_trace(&self, settings: TraceSettings) {
         self.buffers.set_settings(settings, self.storage.now());
     }
 
-    /// Writes steps to the database at intervals. Never returns: call [`Self::end_traces`] after dropping it.
+    /// Writes steps to the database periodically. Never returns, so drop the future and then call [`Self::end_traces`].
     pub async fn write_traces(&self) {
         let mut has_failed = false;
         loop {
             let written = self.write_steps(false).await;
             if let (Err(error), false) = (&written, has_failed) {
-                tracing::warn!(target: "router", %error, "could not write traces of messages; retrying every 5 s");
+                tracing::warn!(target: "router", %error, "failed to write delivery traces; retrying every 5 s");
             }
             has_failed = written.is_err();
             let _ = timeout(WRITE_INTERVAL, self.buffers.half_full.notified()).await;
         }
     }
 
-    /// Writes the last steps, and notes that none are missing.
+    /// Writes the remaining steps and marks the run as cleanly ended.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn end_traces(&self) -> Result<(), StorageError> {
         self.write_steps(true).await.map(|_| ())
     }
 
-    /// Deletes steps that are too old, that exceed the space for traces, or whose account was deleted. One node has to
-    /// call it every few minutes.
+    /// Deletes steps that have expired, exceed the storage limit or belong to deleted accounts. One node must call this
+    /// every few minutes.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn trim_traces(&self) -> Result<(), StorageError> {
         use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
         let (traces, settings) = (self.storage.traces(), self.buffers.settings());
@@ -79,7 +81,8 @@ impl Tracer {
         for kind in [Run, RunEnded, Overflow, ShareUsed, Evicted] {
             traces.delete_notes(kind, before).await?;
         }
-        // This reads all blocks, so it is done once an hour at most.
+
+        // Erasure scans every block, so run it at most once an hour.
         let erased = self.erased().await?;
         if erased.0.values().any(|at| *at < now - HOUR) {
             let settled = self.storage.clock().cutoff(SETTLED);
@@ -89,7 +92,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// Time of the oldest steps that are kept.
+    /// Returns the start of the retention period.
     pub(super) fn trace_horizon(&self) -> Timestamp {
         match self.buffers.settings().keep_days {
             0 => Timestamp::MAX,
@@ -97,12 +100,13 @@ impl Tracer {
         }
     }
 
-    /// Writes all steps so far. Returns the number of the present run, if steps are recorded.
+    /// Writes all buffered steps. Returns the current run ID if tracing is enabled.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
         let (buffers, storage) = (&self.buffers, &self.storage);
         buffers.note_time(storage.now());
         let mut writer = self.writer.lock().await;
         self.write_taken(&mut writer).await?;
+
         let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now());
         if is_on {
             let block = |(part, bucket, steps): (Part, _, _)| TraceBlock {
@@ -114,7 +118,8 @@ impl Tracer {
             writer.blocks = taken.blocks.into_iter().map(block).collect();
             writer.notes = taken.notes;
         }
-        // The recording may have been off for a moment since the last write.
+
+        // Tracing may have been disabled and re-enabled since the last write.
         if let Some(run) = writer.run.filter(|run| run.first_at != buffers.on_since()) {
             writer.end_run(run.last_at);
         }
@@ -136,7 +141,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// The deleted accounts whose steps are still in the database.
+    /// Returns the deleted accounts whose steps are still in the database.
     pub(super) async fn erased(&self) -> Result<Erased, StorageError> {
         let notes = self
             .storage
@@ -168,7 +173,7 @@ impl Tracer {
 }
 
 impl Writer {
-    /// Notes that this node records, if there is something else to write or the last note is old.
+    /// Extends the current run, or starts one. Does nothing if there is nothing else to write and no heartbeat is due.
     fn continue_run(&mut self, since: Timestamp, now: Timestamp) {
         let is_idle = self.blocks.is_empty() && self.notes.is_empty();
         if is_idle && self.run.is_some_and(|run| now < run.last_at + IDLE) {
@@ -193,7 +198,7 @@ impl Writer {
 }
 
 impl Erased {
-    /// Whether a step belongs to a deleted account.
+    /// Returns whether a step belongs to a deleted account.
     pub(super) fn contains(&self, step: &Encoded<'_>) -> bool {
         let is_erased = |party| self.0.get(&party).is_some_and(|at| step.at <= *at);
         is_erased(step.name.from) || is_erased(step.name.to)

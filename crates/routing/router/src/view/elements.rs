@@ -1,4 +1,4 @@
-//! What individual XML elements mean to a reader. Text in an unknown element counts as visible.
+//! Classifies XML elements by what they show to a user. Text in an unknown element counts as visible.
 
 use protocol::{Element, element::Node, ns};
 
@@ -29,7 +29,7 @@ const MACHINE_DATA: [&str; 9] = [
     "http://gultsch.de/xmpp/drafts/omemo/",
 ];
 
-/// The most significant content of an element and its descendants.
+/// Returns the most significant content in an element and its descendants.
 pub(super) fn content_of(element: &Element) -> Content {
     if is_form_type(element) {
         return Content::Data;
@@ -43,7 +43,7 @@ pub(super) fn content_of(element: &Element) -> Content {
         .fold(classify(&element.name, &element.ns), Ord::max)
 }
 
-/// The content that an element stands for even when it is empty.
+/// Returns the content that an element represents even when it is empty.
 pub(super) fn classify(name: &str, namespace: &str) -> Content {
     match (namespace, name) {
         (ns::CLIENT, "body" | "subject")
@@ -66,7 +66,8 @@ pub(super) fn classify(name: &str, namespace: &str) -> Content {
     }
 }
 
-/// Appends the visible texts of an element and its descendants. `is_joined`: an ancestor's joined text covers it.
+/// Appends the visible text of an element and its descendants to `texts`. `is_joined` means that an ancestor's joined
+/// text already covers this element.
 pub(super) fn collect_texts(element: &Element, is_joined: bool, texts: &mut Vec<String>) {
     if is_form_type(element) {
         return;
@@ -85,14 +86,14 @@ pub(super) fn collect_texts(element: &Element, is_joined: bool, texts: &mut Vec<
     }
 }
 
-/// Whether a namespace or PEP node is for encryption keys or avatars, which clients exchange automatically.
+/// Returns whether a namespace or PEP node is for encryption keys or avatars, which clients exchange automatically.
 pub(crate) fn is_key_or_avatar(name: &str) -> bool {
     [OMEMO_LEGACY, OMEMO, OPENPGP, "urn:xmpp:avatar:"]
         .iter()
         .any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether the element's own text and attributes are machine data. This says nothing about its children.
+/// Returns whether the element's own text and attributes are machine data. Its children are classified separately.
 pub(super) fn is_opaque(element: &Element) -> bool {
     if element.is("thread", ns::CLIENT) || element.is("header", ns::HEADERS) {
         return !element.own_text().contains(char::is_whitespace);
@@ -100,7 +101,7 @@ pub(super) fn is_opaque(element: &Element) -> bool {
     is_key_or_avatar(&element.ns) || MACHINE_DATA.iter().any(|prefix| element.ns.starts_with(prefix))
 }
 
-/// Whether the element is a form's hidden type (XEP-0068), whose value usually looks like a link.
+/// Returns whether the element is a hidden `FORM_TYPE` field (XEP-0068), whose value usually looks like a link.
 pub(super) fn is_form_type(element: &Element) -> bool {
     element.is("field", ns::DATA_FORMS)
         && element.get("var") == Some("FORM_TYPE")
@@ -112,7 +113,7 @@ pub(super) fn is_form_type(element: &Element) -> bool {
         })
 }
 
-/// Whether the element is running text with child elements in it.
+/// Returns whether the element is prose that contains child elements.
 pub(super) fn is_marked_up(element: &Element) -> bool {
     let is_prose = || {
         element.ns == XHTML
@@ -125,7 +126,7 @@ pub(super) fn is_marked_up(element: &Element) -> bool {
     element.elements().next().is_some() && is_prose() && !is_opaque(element)
 }
 
-/// The character data of an element and its descendants, in document order.
+/// Concatenates the character data of an element and its descendants, in document order.
 pub(super) fn joined_text(element: &Element) -> String {
     let mut joined = String::new();
     for node in &element.nodes {

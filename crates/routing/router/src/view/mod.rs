@@ -1,5 +1,5 @@
-//! The one view of a stanza that all content barriers read: rules, hooks, spam limits, stranger policies and the
-//! compliance archive.
+//! The canonical view of a stanza's content, shared by all content barriers: rules, hooks, spam limits, stranger
+//! policies and the compliance archive.
 //!
 //! Invariant: a sender cannot hide content by adding to a stanza. The [`Content`] of a stanza is the maximum over its
 //! elements at any depth, whatever its type, and text counts as visible unless its element is known to hold machine
@@ -26,7 +26,7 @@ pub struct StanzaView<'a> {
     texts: OnceLock<Vec<String>>,
 }
 
-/// What a stanza carries, in ascending order of significance.
+/// The kind of content that a stanza carries, in ascending order of significance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
     /// At most chat states (XEP-0085), IDs, hints or an error condition.
@@ -35,29 +35,30 @@ pub enum Content {
     Receipt,
     /// A PubSub event or MAM result with nothing to read, such as an OMEMO device list.
     Metadata,
-    /// Any other payload without text, such as call signalling or an OMEMO key exchange.
+    /// Any other payload without text, such as call signaling or an OMEMO key exchange.
     Data,
-    /// Something that a person may see: text, a link, ciphertext, an invitation or a call.
+    /// User-visible content: text, a link, ciphertext, an invitation or a call.
     Visible,
 }
 
-/// A mechanism that limits or records what people write to each other. Each has columns in `/tests/stories/barriers/`.
+/// A mechanism that restricts or records what users send to each other. Each is covered by the test matrix in
+/// `/tests/stories/barriers/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ContentBarrier {
-    /// Rules and hooks. A rule also drops lesser content, but does not count it as a hit.
+    /// Rules and hooks. A rule also drops less significant content, but does not count it as a hit.
     Policy,
     /// `s2s.stranger_messages`, and the per-sender spam statistics.
     StrangerRate,
-    /// The new-recipient quota of young accounts and guests. Receipts have a separate one.
+    /// The quota on new recipients for new accounts and guests. Receipts have a separate quota.
     YoungQuota,
-    /// Holding or refusing messages from strangers. Lesser content is dropped.
+    /// Holding or rejecting messages from strangers. Less significant content is dropped.
     StrangerPolicy,
     /// The compliance archive.
     Compliance,
 }
 
 impl<'a> StanzaView<'a> {
-    /// Views a stanza as it is addressed.
+    /// Creates a view whose author and recipient are the stanza's `from` and `to`.
     #[must_use]
     pub fn new(stanza: &'a Stanza) -> Self {
         Self {
@@ -83,25 +84,25 @@ impl<'a> StanzaView<'a> {
         self
     }
 
-    /// The underlying stanza.
+    /// Returns the underlying stanza.
     #[must_use]
     pub fn stanza(&self) -> &'a Stanza {
         self.stanza
     }
 
-    /// Who wrote the stanza.
+    /// Returns the real author, which differs from `from` if the stanza is relayed.
     #[must_use]
     pub fn author(&self) -> Option<&Jid> {
         self.author.as_deref()
     }
 
-    /// Who will receive the stanza.
+    /// Returns the final recipient, which differs from `to` if the stanza is relayed.
     #[must_use]
     pub fn recipient(&self) -> Option<&'a Jid> {
         self.recipient
     }
 
-    /// The most significant content at any depth. A message with a body is classified without parsing.
+    /// Returns the most significant content at any depth. A message with a body is classified without parsing.
     #[must_use]
     pub fn content(&self) -> Content {
         *self.content.get_or_init(|| {
@@ -116,7 +117,7 @@ impl<'a> StanzaView<'a> {
         })
     }
 
-    /// Whether the content is significant enough for `barrier` to treat it as a message.
+    /// Returns whether the content is significant enough for `barrier` to treat it as a message.
     #[must_use]
     pub fn counts_for(&self, barrier: ContentBarrier) -> bool {
         let threshold = match barrier {
@@ -128,13 +129,13 @@ impl<'a> StanzaView<'a> {
         self.content() >= threshold
     }
 
-    /// Whether the content is [`Content::Visible`].
+    /// Returns whether the content is [`Content::Visible`].
     #[must_use]
     pub fn is_visible(&self) -> bool {
         self.content() == Content::Visible
     }
 
-    /// Every text and link that a client may display. Text split by markup appears both in pieces and joined.
+    /// Returns all text and links that a client may display. Text split by markup appears both in pieces and joined.
     #[must_use]
     pub fn texts(&self) -> &[String] {
         self.texts.get_or_init(|| {
@@ -151,12 +152,13 @@ impl<'a> StanzaView<'a> {
         })
     }
 
-    /// The stanza's PubSub events (XEP-0060 §7.1.2) and MAM results (XEP-0313 §4.2). Anybody can forge them.
+    /// Returns the stanza's PubSub events (XEP-0060 §7.1.2) and MAM results (XEP-0313 §4.2). Any sender can forge
+    /// these.
     pub fn wrappers(&self) -> impl Iterator<Item = &'a Child> + use<'a> {
         self.stanza.children.iter().filter(|child| is_wrapper(child))
     }
 
-    /// Whether the stanza has [wrappers](Self::wrappers), and no content outside them.
+    /// Returns whether the stanza has [wrappers](Self::wrappers) and no content outside them.
     pub fn is_notification(&self) -> bool {
         let mut others = self.stanza.children.iter().filter(|child| !is_wrapper(child));
         self.wrappers().next().is_some() && others.all(|child| content_of(child) == Content::Empty)
@@ -164,8 +166,8 @@ impl<'a> StanzaView<'a> {
 }
 
 impl TrustPolicy {
-    /// Views a stanza on its way to an account, with the [author](Self::author) that the recipient can see. An occupant
-    /// stays a nickname, because a recipient's own settings must not become a way to unmask them.
+    /// Creates a view of an inbound stanza with the [author](Self::author) that the recipient can see. Occupants stay
+    /// identified by nickname, so that recipients cannot use their own settings to unmask them.
     pub fn view<'a>(&self, stanza: &'a Stanza) -> StanzaView<'a> {
         StanzaView {
             author: self.author(stanza),
@@ -173,7 +175,7 @@ impl TrustPolicy {
         }
     }
 
-    /// Whether this server composed the message, as opposed to passing on one from a user or another server.
+    /// Returns whether this server generated the message, as opposed to relaying it from a user or a remote server.
     pub fn is_generated(&self, flow: &Flow<'_>) -> bool {
         let is_ours = |from: &Jid| from.is_bare() && (self.hosts.contains(from.domain()) || self.is_relay(from));
         // Subscription stanzas from local users also come from a bare JID, without a sending session.

@@ -1,12 +1,12 @@
-//! Edits that barriers make to the visible text of a stanza.
+//! Rewrites the visible text of a stanza on behalf of content barriers.
 
 use protocol::{Child, Element, Stanza, StanzaError, element::Node, ns};
 
 use super::elements::{FILE_SHARING, TEXT_ATTRIBUTES, is_form_type, is_marked_up, is_opaque, joined_text};
 use crate::message_events::text_in_all_languages;
 
-/// Replaces each [visible text](super::StanzaView::texts) for which `change` returns another. Markup is flattened, and
-/// alternative renderings of the body are removed.
+/// Replaces each piece of [visible text](super::StanzaView::texts) for which `change` returns `Some`. Also flattens
+/// markup and removes alternative renderings of the body.
 pub fn rewrite_texts(stanza: &mut Stanza, mut change: impl FnMut(&str) -> Option<String>) {
     stanza.children.retain(|child| !repeats_body(child.ns()));
     for child in &mut stanza.children {
@@ -27,8 +27,8 @@ pub fn replace_body(message: &mut Stanza, body: &str) {
     }
 }
 
-/// Reduces an error stanza to its type and condition (RFC 6120 §8.3.2); `None` for any other stanza. Barriers deliver
-/// this instead of refusing an error, because it may be a real bounce that its recipient is waiting for.
+/// Reduces an error stanza to its type and condition (RFC 6120 §8.3.2), or returns `None` for any other stanza.
+/// Barriers deliver this instead of rejecting an error, which may be a real bounce that its recipient is waiting for.
 #[must_use]
 pub fn without_error_content(stanza: &Stanza) -> Option<Stanza> {
     let error = StanzaError::of(stanza)?;

@@ -1,5 +1,5 @@
-//! Finds the addresses of the server of a domain: from the settings, SRV records (RFC 6120 §3.2, XEP-0368), or the
-//! addresses of the domain itself.
+//! Resolves a remote domain using static routes, SRV records (RFC 6120 §3.2, XEP-0368) or the domain's own A and AAAA
+//! records, in that order.
 
 mod targets;
 
@@ -16,32 +16,32 @@ use transport::is_public;
 use crate::{Settings, failure::Failure};
 use targets::{SrvRecord, Target, in_order};
 
-/// Port of servers without an SRV record (RFC 6120 §3.2.2).
+/// Fallback port for domains without SRV records (RFC 6120 §3.2.2).
 const DEFAULT_PORT: u16 = 5269;
-/// Maximum number of SRV records of one service that are read.
+/// Maximum number of SRV records considered per service.
 const RECORDS_MAX: usize = 16;
-/// Maximum number of hosts that are looked up, and of addresses that are tried. Strangers can name any domain.
+/// Maximum number of hostnames resolved and of IP addresses tried, since an attacker can make us look up any domain.
 const ADDRESSES_MAX: usize = 6;
 
-/// Address of a server, and what to say first there.
+/// A remote server's socket address and TLS mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) socket: SocketAddr,
-    /// Whether the TLS handshake comes first (XEP-0368).
+    /// Whether to use direct TLS (XEP-0368) instead of STARTTLS.
     pub(crate) is_direct_tls: bool,
 }
 
-/// Looks up servers in DNS.
+/// A DNS resolver, or the error that prevented its creation.
 pub(crate) struct Resolver(Result<TokioResolver, String>);
 
 impl Resolver {
-    /// Uses the name servers of this machine. If there are none, each lookup fails.
+    /// Creates a resolver from the system configuration. If no name servers are configured, every lookup fails.
     pub(crate) fn of_system() -> Self {
         let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build);
         Self(resolver.map_err(|error| error.to_string()))
     }
 
-    /// Finds the addresses of the server of a domain, the best one first.
+    /// Returns the socket addresses for `domain` in order of preference.
     pub(crate) async fn find(&self, domain: &str, settings: &Settings) -> Result<Vec<Address>, Failure> {
         let routes = settings.routes.iter().filter(|route| route.is_for(domain));
         let routes: Vec<Target> = routes.map(|route| Target::starttls(&route.host, route.port)).collect();
@@ -50,24 +50,27 @@ impl Resolver {
             true => routes,
             false => self.targets(domain).await?,
         };
+
         let hosts = targets.iter().take(if is_fixed { usize::MAX } else { ADDRESSES_MAX });
         let found = join_all(hosts.map(|target| self.addresses(target))).await;
         if found.iter().all(Vec::is_empty) {
-            return Err(Failure::not_found("DNS has no address for it"));
+            return Err(Failure::not_found("no IP address found in DNS"));
         }
+
         let addresses = match is_fixed {
             true => found.concat(),
             false => choose(&found, settings),
         };
         match addresses.is_empty() {
             true => Err(Failure::not_found(
-                "its addresses are not public; add their network to s2s.private_networks, or the server to s2s.routes",
+                "the domain has no public IP address; add its network to s2s.private_networks, or add a route to \
+                 s2s.routes",
             )),
             false => Ok(addresses),
         }
     }
 
-    /// Hosts and ports from the SRV records. Without any, the domain itself.
+    /// Returns the SRV targets for `domain`, falling back to the domain itself if it has no SRV records.
     async fn targets(&self, domain: &str) -> Result<Vec<Target>, Failure> {
         if domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
             return Ok(vec![Target::starttls(domain.trim_matches(['[', ']']), DEFAULT_PORT)]);
@@ -80,7 +83,7 @@ impl Resolver {
             (Ok(direct), Ok(starttls)) => [direct, starttls],
             (Ok(Some(found)), Err(_)) | (Err(_), Ok(Some(found))) => [Some(found), None],
             (Err(error), _) | (_, Err(error)) => {
-                return Err(Failure::unreachable(format!("its DNS records cannot be read: {error}")));
+                return Err(Failure::unreachable(format!("DNS lookup failed: {error}")));
             }
         };
         if records.iter().all(Option::is_none) {
@@ -88,20 +91,20 @@ impl Resolver {
         }
         let records: Vec<SrvRecord> = records.into_iter().flatten().flatten().collect();
         if records.is_empty() {
-            // RFC 2782: the target "." means that there is no such service.
-            return Err(Failure::not_found("DNS says that it has no XMPP server"));
+            // RFC 2782: a target of "." means that the service is not available.
+            return Err(Failure::not_found("the domain's SRV records declare that it has no XMPP server"));
         }
         Ok(in_order(records, random))
     }
 
-    /// SRV records of a service; `None` if there are none.
+    /// Looks up the SRV records for a service. Returns `None` if there are none.
     async fn records(
         &self,
         service: &str,
         domain: &str,
         is_direct_tls: bool,
     ) -> Result<Option<Vec<SrvRecord>>, String> {
-        // The final dot disables the system's search list.
+        // The trailing dot bypasses the system's search domains.
         let name = format!("{service}._tcp.{domain}.");
         let lookup = match self.0.as_ref()?.lookup(name.as_str(), RecordType::SRV).await {
             Ok(lookup) => lookup,
@@ -128,7 +131,7 @@ impl Resolver {
         Ok(has_records.then_some(records))
     }
 
-    /// Addresses of one host, IPv6 first; none if it cannot be found.
+    /// Resolves one target, listing IPv6 addresses first. Returns an empty list if the lookup fails.
     async fn addresses(&self, target: &Target) -> Vec<Address> {
         let mut ips: Vec<IpAddr> = match (target.host.parse::<IpAddr>(), &self.0) {
             (Ok(ip), _) => vec![ip],
@@ -147,8 +150,8 @@ impl Resolver {
     }
 }
 
-/// Chooses among the addresses of several hosts, and keeps their order. Each host gets one address of each IP version
-/// before any gets a second one.
+/// Selects up to `ADDRESSES_MAX` permitted addresses, preserving their order. Every target contributes one address per
+/// IP family before any contributes a second.
 fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
     let is_allowed = |ip| settings.private_networks.iter().any(|network| network.contains(ip)) || is_public(ip);
     let mut ranked = Vec::new();
@@ -169,10 +172,10 @@ fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
     ranked.into_iter().map(|(.., address)| address).collect()
 }
 
-/// A random number from 0 to `max`.
+/// Returns a random number in `0..=max`.
 fn random(max: u32) -> u32 {
     let number = u64::from_be_bytes(base::random::bytes()) % (u64::from(max) + 1);
-    u32::try_from(number).expect("the remainder is not greater than the maximum")
+    u32::try_from(number).expect("remainder is at most `max`")
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Hosts from SRV records, in the order in which they are tried (RFC 2782).
+//! SRV target ordering (RFC 2782).
 
-/// A host on which a server of a domain may listen.
+/// A candidate endpoint for a domain's XMPP server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
-    /// Host name or IP address.
+    /// Hostname or IP address.
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) is_direct_tls: bool,
@@ -19,7 +19,6 @@ impl Target {
     }
 }
 
-/// An SRV record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SrvRecord {
     pub(super) priority: u16,
@@ -27,10 +26,12 @@ pub(super) struct SrvRecord {
     pub(super) target: Target,
 }
 
-/// Sorts records by priority. Among equal ones chance decides, in proportion to their weights. `random` returns a
-/// number from 0 to its argument. Records for both kinds of TLS count as one list (XEP-0368 §2.2).
+/// Orders records by priority, using weighted random selection within each priority.
+///
+/// Direct TLS and STARTTLS records are treated as a single list (XEP-0368 §2.2). `random(n)` must return a number in
+/// `0..=n`.
 pub(super) fn in_order(mut records: Vec<SrvRecord>, mut random: impl FnMut(u32) -> u32) -> Vec<Target> {
-    // Records without weight come first, so that they have a small chance, too.
+    // Put zero-weight records first, so that they keep a small chance of being selected.
     records.sort_by_key(|record| (record.priority, record.weight > 0));
     let mut targets = Vec::new();
     while let Some(first) = records.first() {
@@ -59,7 +60,7 @@ mod tests {
         }
     }
 
-    /// The hosts in their order, if chance always gives this part of the total weight, in percent.
+    /// Asserts the resulting order when every random draw is `percent` of the total weight.
     fn check(percent: u32, expected: &[&str]) {
         let records = vec![
             record("backup", 20, 100),

@@ -1,5 +1,7 @@
-//! Limits of incoming streams. All streams of a remote domain and its subdomains have one budget, unless the domain is
-//! trusted. Until a stream has proved a domain, it counts for its address.
+//! Quotas and rate limits for incoming streams.
+//!
+//! An unauthenticated stream is charged to its IP address. After authentication, all streams from a remote domain and
+//! its subdomains share one budget, from which trusted domains are exempt.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -14,51 +16,51 @@ use crate::{
     sources::{SourceBudget, SourcePermit},
 };
 
-/// Maximum number of streams of all remote domains, and of one.
+/// Maximum number of authenticated streams, in total and per remote domain.
 const STREAMS_MAX: usize = 20_000;
 const DOMAIN_STREAMS_MAX: usize = 200;
-/// Maximum number of streams without a proof from one network, and from one address. A total would let a few networks
-/// keep everybody else out.
+/// Maximum number of unauthenticated streams, per network and per IP address. There is no global limit, because a few
+/// networks could exhaust it and lock out everyone else.
 const NETWORK_UNPROVED_MAX: usize = 400;
 const ADDRESS_UNPROVED_MAX: usize = 100;
 
 pub(crate) const STREAMS: Limit = Limit {
     name: "s2s_streams",
-    subject: "Connections from other servers",
+    subject: "Incoming s2s connections",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(STREAMS_MAX)),
         ("remote domain", Bound::Fixed(DOMAIN_STREAMS_MAX)),
     ],
-    excess: "The proof of the domain is refused.",
+    excess: "The domain's authentication is rejected.",
 };
 pub(crate) const NETWORK_UNPROVED: Limit = Limit {
     name: "s2s_network_unproved_streams",
-    subject: "Connections from one network that have proved no domain",
+    subject: "Unauthenticated s2s connections per network",
     unit: Unit::Count,
     bounds: &[("network", Bound::Fixed(NETWORK_UNPROVED_MAX))],
     excess: "The new connection is closed.",
 };
 pub(crate) const ADDRESS_UNPROVED: Limit = Limit {
     name: "s2s_address_unproved_streams",
-    subject: "Connections from one IP address that have proved no domain",
+    subject: "Unauthenticated s2s connections per IP address",
     unit: Unit::Count,
     bounds: &[("address", Bound::Fixed(ADDRESS_UNPROVED_MAX))],
     excess: "The new connection is closed.",
 };
 pub(crate) const BYTES: Limit = Limit {
     name: "s2s_bytes",
-    subject: "Data from other servers in each second",
+    subject: "Data received from remote servers per second",
     unit: Unit::Bytes,
     bounds: &[("remote domain", Bound::Property("s2s.bytes_per_second"))],
-    excess: "The connections of the domain are read more slowly.",
+    excess: "Reads from the domain's connections are throttled.",
 };
 
-/// Budgets of the incoming streams of this node.
+/// Budgets shared by all incoming streams on this node.
 pub(crate) struct IncomingLimits {
     unproved: SourceBudget,
     streams: Budget<String>,
-    /// By registrable domain or by address.
+    /// Keyed by registrable domain, or by IP address before authentication.
     bytes: KeyedRate<String>,
 }
 
@@ -73,23 +75,23 @@ impl Default for IncomingLimits {
     }
 }
 
-/// The part of the budgets that one stream has.
+/// The permits and rate limiting state held by one stream.
 pub(crate) struct StreamBudget {
     source: IpAddr,
     unproved: Option<SourcePermit>,
-    /// One for each registrable domain that the peer has proved.
+    /// One permit per authenticated registrable domain.
     streams: Vec<Permit<String>>,
-    /// The domain that was proved last, or has sent last. The bytes of the stream count for it.
+    /// The domain charged for incoming bytes: whichever most recently authenticated or sent a stanza.
     domain: Option<Jid>,
-    /// Pauses since the last one that was noted as an excess; `None` before the first one.
+    /// Time spent throttled since the last reported violation, or `None` if never throttled.
     paused: Option<Duration>,
 }
 
 impl StreamBudget {
-    /// Pauses of a stream are noted as one excess in this time. Honest servers are slowed down now and then, too.
+    /// Amount of throttling that counts as a single violation. Legitimate servers are also throttled occasionally.
     const PAUSES_OF_EXCESS: Duration = Duration::from_secs(10);
 
-    /// Admits a new connection. `None` if its address has too many without a proof.
+    /// Admits a new connection, or returns `None` if its source has too many unauthenticated streams.
     pub(crate) fn admit(server: &Server, source: IpAddr) -> Option<Self> {
         let unproved = match server.settings.load().is_trusted(source) {
             true => None,
@@ -104,7 +106,7 @@ impl StreamBudget {
         })
     }
 
-    /// Counts the stream for a domain that it has proved. Returns false if that has too many streams.
+    /// Charges the stream to a newly authenticated domain. Returns `false` if that would exceed a stream quota.
     pub(super) fn add_domain(&mut self, server: &Server, domain: Jid) -> bool {
         let key = domain.registrable_domain();
         if !is_trusted(server, &domain) && !self.streams.iter().any(|permit| permit.key() == key) {
@@ -120,14 +122,14 @@ impl StreamBudget {
         true
     }
 
-    /// Records the sender of a stanza, whose domain the peer has proved.
+    /// Charges subsequent reads to the domain of `sender`, which must already be authenticated.
     pub(super) fn set_sender(&mut self, sender: &Jid) {
         if self.domain.as_ref().is_none_or(|it| it.domain() != sender.domain()) {
             self.domain = Some(sender.to_domain());
         }
     }
 
-    /// Counts bytes that were read. Returns the pause before the next read.
+    /// Charges `bytes` to the rate limit and returns how long to pause before the next read.
     pub(super) fn spend(&mut self, server: &Server, bytes: usize) -> Duration {
         let (rate, now) = (server.settings.load().rate, Instant::now().into_std());
         let rates = &server.incoming.bytes;

@@ -1,11 +1,11 @@
-//! Streams that other servers open.
+//! Incoming s2s streams.
 //!
-//! | step | module |
-//! |---|---|
-//! | headers, TLS, and authentication by certificate | `negotiation` |
-//! | dialback, stanzas, acknowledgements | `open` |
-//! | domains that a peer has proved | `peers` |
-//! | limits on streams and bytes | `budget` |
+//! A stanza is accepted only if its sender's domain has been authenticated on the stream that carries it.
+//!
+//! - `negotiation`: stream headers, TLS and certificate authentication
+//! - `open`: dialback, stanzas and acks
+//! - `peers`: the open streams and their authenticated domains
+//! - `budget`: stream quotas and rate limits
 
 pub(crate) mod budget;
 mod negotiation;
@@ -23,20 +23,20 @@ use negotiation::Negotiation;
 use open::IncomingStream;
 pub(crate) use peers::Peers;
 
-/// A stream whose peer may send dialback requests, or stanzas if it has authenticated.
+/// A stream that is ready for dialback requests or, if already authenticated, for stanzas.
 struct NegotiatedStream {
     connection: Box<dyn Connection>,
-    /// Id of the stream.
+    /// The stream ID, to which dialback keys are bound.
     id: String,
     address: SocketAddr,
     is_encrypted: bool,
-    /// The peer's domain, if a certificate has proved it.
+    /// The remote domain, if it was authenticated by certificate.
     domain: Option<String>,
-    /// The first element that does not belong to the negotiation.
+    /// An element that was read during negotiation and has yet to be handled.
     next: Option<Element>,
 }
 
-/// Serves one connection.
+/// Negotiates an incoming stream and serves it until it closes.
 pub(crate) async fn run(
     server: Arc<Server>,
     connection: Box<dyn Connection>,
@@ -50,7 +50,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Error for streams that end with the server.
+/// Returns the stream error sent at shutdown.
 fn shutting_down() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "the server is shutting down")
 }

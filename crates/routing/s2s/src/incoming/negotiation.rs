@@ -1,4 +1,4 @@
-//! Negotiation of an incoming stream: headers, TLS, and SASL EXTERNAL (RFC 6120 §4–§6, XEP-0178 §3).
+//! Incoming stream negotiation: headers, TLS and SASL EXTERNAL (RFC 6120 §4–§6, XEP-0178 §3).
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,35 +14,35 @@ use transport::TlsInfo;
 use super::{NegotiatedStream, shutting_down};
 use crate::Server;
 
-/// Maximum number of failed attempts to authenticate by certificate.
+/// Maximum number of failed SASL attempts per stream.
 const FAILURES_MAX: usize = 3;
-/// Longest silence that is announced to the peer (XEP-0478). This server ends no stream for that reason.
+/// Idle limit advertised to the remote server (XEP-0478).
 const SILENCE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A stream whose peer has not authenticated.
+/// An incoming stream that has not yet authenticated.
 pub(super) struct Negotiation {
     server: Arc<Server>,
     /// `None` only during the TLS handshake.
     connection: Option<Box<dyn Connection>>,
     address: SocketAddr,
     tls: Option<TlsInfo>,
-    /// Id in this server's last header; empty before the first one.
+    /// The stream ID from our most recent header, or empty if none has been sent.
     id: String,
-    /// The requested domain.
+    /// The local domain requested in the stream header.
     local: Option<Jid>,
-    /// The domain that the peer claims in its header.
+    /// The unverified domain claimed in the stream header.
     remote: Option<String>,
-    /// The domain that a certificate has proved.
+    /// The domain authenticated by certificate.
     domain: Option<String>,
     failures: usize,
 }
 
-/// Result of one frame.
+/// Outcome of handling one frame.
 enum Step {
     Continue,
     /// A new stream header must follow.
     Restart,
-    /// The peer goes on with this element.
+    /// Negotiation is complete, and this element is passed on to the open stream.
     Done(Element),
 }
 
@@ -61,7 +61,7 @@ impl Negotiation {
         }
     }
 
-    /// Negotiates until the time limit. On `None` the connection is closed.
+    /// Runs the negotiation. If it fails or times out, closes the connection and returns `None`.
     pub(super) async fn run(mut self, is_direct_tls: bool) -> Option<NegotiatedStream> {
         let limit = Duration::from_secs(self.server.settings.load().timeout_secs);
         let stopping = self.server.stopping.clone();
@@ -69,7 +69,7 @@ impl Negotiation {
             outcome = timeout(limit, self.negotiate(is_direct_tls)) => outcome,
             () = stopping.cancelled() => Ok(Err(shutting_down().into())),
         };
-        let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication took too long");
+        let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication timed out");
         match outcome.unwrap_or_else(|_| Err(too_late().into())) {
             Ok(next) => Some(NegotiatedStream {
                 connection: self.connection?,
@@ -85,7 +85,7 @@ impl Negotiation {
             }
             Err(ConnectionError::Lost(error)) => {
                 let address = self.address;
-                tracing::debug!(target: "s2s", %address, %error, "a connection ended before its peer was known");
+                tracing::debug!(target: "s2s", %address, %error, "connection lost before authentication");
                 None
             }
         }
@@ -96,7 +96,7 @@ impl Negotiation {
         base::metrics::S2S_NEGOTIATIONS_FAILED.with(condition).increment();
         tracing::info!(
             target: "s2s", address = %self.address, remote = self.remote.as_deref(), condition,
-            text = error.text.as_deref(), "a connection of another server was refused"
+            text = error.text.as_deref(), "incoming connection rejected"
         );
         if self.id.is_empty() && self.connection.is_some() {
             self.write_header();
@@ -107,7 +107,8 @@ impl Negotiation {
         }
     }
 
-    /// Returns the first element that does not belong to the negotiation, if there is one yet.
+    /// Negotiates until the remote server authenticates by certificate or starts dialback. In the latter case, returns
+    /// the dialback element.
     async fn negotiate(&mut self, is_direct_tls: bool) -> Result<Option<Element>, ConnectionError> {
         if is_direct_tls {
             self.encrypt().await?;
@@ -129,10 +130,10 @@ impl Negotiation {
         }
     }
 
-    /// Reads the stream header, and answers with this server's header and features.
+    /// Reads the remote stream header and responds with our header and stream features.
     async fn open(&mut self) -> Result<(), ConnectionError> {
         let Frame::Open(header) = self.connection().next_frame().await? else {
-            let text = "a stream begins with its header";
+            let text = "expected a stream header";
             return Err(StreamError::with_text(StreamCondition::BadFormat, text).into());
         };
         header::check_version(&header)?;
@@ -148,23 +149,23 @@ impl Negotiation {
         Ok(())
     }
 
-    /// Checks the domain that the peer claims.
+    /// Validates and normalizes the domain that the remote server claims.
     fn check_remote(&self, from: &str) -> Result<String, StreamError> {
         let domain = from
             .parse::<Jid>()
             .ok()
             .filter(|jid| jid.local().is_none() && jid.is_bare());
         let Some(domain) = domain else {
-            let text = "say in `from` which domain you have";
+            let text = "the `from` attribute must be a domain";
             return Err(StreamError::with_text(StreamCondition::ImproperAddressing, text));
         };
         let domain = domain.domain();
         if self.server.router.services().is_local(domain) {
-            let text = "this server has that domain itself";
+            let text = "the claimed domain is hosted by this server";
             return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
         }
         if !self.server.allows(domain) {
-            let text = "this server does not talk to your domain";
+            let text = "federation with your domain is not allowed";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
         Ok(domain.to_owned())
@@ -207,7 +208,7 @@ impl Negotiation {
         features::all(offered)
     }
 
-    /// Whether the peer has a valid certificate for this domain.
+    /// Returns whether the remote server presented a valid certificate for `domain`.
     fn has_certificate(&self, domain: &str) -> bool {
         let certificate = self.tls.as_ref().and_then(|tls| tls.client.as_deref());
         certificate.is_some_and(|certificate| certificate.is_for_server(domain))
@@ -217,7 +218,7 @@ impl Negotiation {
         let element = match frame {
             Frame::Element(element) => element,
             Frame::Close => return Err(self.on_closed().await),
-            Frame::Open(_) => return Err(ConnectionError::policy_violation("no new stream header is allowed now")),
+            Frame::Open(_) => return Err(ConnectionError::policy_violation("unexpected stream header")),
             Frame::Stanza(_) | Frame::Malformed(_) => return Err(not_authorized().into()),
         };
         let is_tls_missing = self.tls.is_none() && self.server.settings.load().is_tls_required;
@@ -227,14 +228,14 @@ impl Negotiation {
                 self.encrypt().await?;
                 Ok(Step::Restart)
             }
-            _ if is_tls_missing => Err(ConnectionError::policy_violation("encrypt the stream first")),
+            _ if is_tls_missing => Err(ConnectionError::policy_violation("TLS is required; negotiate STARTTLS first")),
             (ns::SASL, "auth") => self.authenticate(&element).await,
             (ns::DIALBACK, _) => Ok(Step::Done(element)),
             _ => Err(not_authorized().into()),
         }
     }
 
-    /// The peer has closed the stream. It gets a closing tag, too (RFC 6120 §4.4).
+    /// Responds to the remote server's closing tag with our own (RFC 6120 §4.4).
     async fn on_closed(&mut self) -> ConnectionError {
         if let Some(connection) = self.connection.take() {
             connection.close().await;
@@ -255,7 +256,7 @@ impl Negotiation {
         Ok(())
     }
 
-    /// SASL EXTERNAL. After a failure, dialback is the second chance.
+    /// Handles SASL EXTERNAL. On failure, the remote server may still fall back to dialback.
     async fn authenticate(&mut self, auth: &Element) -> Result<Step, ConnectionError> {
         match self.identity(auth) {
             Ok(domain) => {
@@ -269,13 +270,13 @@ impl Negotiation {
                 self.failures += 1;
                 match self.failures < FAILURES_MAX {
                     true => Ok(Step::Continue),
-                    false => Err(ConnectionError::policy_violation("too many failed logins")),
+                    false => Err(ConnectionError::policy_violation("too many failed authentication attempts")),
                 }
             }
         }
     }
 
-    /// The domain that the peer's certificate proves.
+    /// Returns the claimed domain if the remote certificate is valid for it.
     fn identity(&self, auth: &Element) -> Result<String, Failure> {
         if auth.get("mechanism") != Some("EXTERNAL") {
             return Err(FailureCondition::InvalidMechanism.into());
@@ -285,7 +286,7 @@ impl Negotiation {
             Some(identity) => self.check_remote(identity).ok(),
             None => self.remote.clone(),
         };
-        // XEP-0178 §3: the identity is that of the stream header.
+        // XEP-0178 §3: the authorization identity must match the stream header.
         let is_same = self.remote.is_none() || self.remote == claimed;
         let domain = claimed.filter(|domain| is_same && self.has_certificate(domain));
         domain.ok_or_else(Failure::not_authorized)
@@ -294,11 +295,11 @@ impl Negotiation {
     fn connection(&mut self) -> &mut dyn Connection {
         self.connection
             .as_deref_mut()
-            .expect("only the TLS handshake takes the connection, and it puts it back or ends the stream")
+            .expect("connection is present outside the TLS handshake")
     }
 }
 
-/// RFC 6120 §4.9.3.12.
+/// Returns the error for data sent before authentication (RFC 6120 §4.9.3.12).
 pub(super) fn not_authorized() -> StreamError {
-    StreamError::with_text(StreamCondition::NotAuthorized, "prove your domain first")
+    StreamError::with_text(StreamCondition::NotAuthorized, "authenticate your domain first")
 }

@@ -1,5 +1,5 @@
-//! An incoming stream after its negotiation: dialback for any number of domains (XEP-0220 §2.3), stanzas, and
-//! acknowledgements (XEP-0198).
+//! A negotiated incoming stream, which handles dialback for multiple domains (XEP-0220 §2.3), stanzas and acks
+//! (XEP-0198).
 
 use std::{
     future::poll_fn,
@@ -31,11 +31,11 @@ use crate::{
     verification::{self, Assertion},
 };
 
-/// Maximum number of domains that one peer may prove, or try to.
+/// Maximum number of dialback requests per stream, whether or not they succeed.
 const DOMAINS_MAX: usize = 100;
-/// Timeout for the peer to close its stream, when this server stops.
+/// Time allowed for the remote server to close its stream during our shutdown.
 const LAST_STANZAS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeouts of the connection. Servers are silent for hours; the kernel finds out if one is gone.
+/// The idle timeout is long because s2s streams can be quiet for hours. TCP keepalive detects dead connections.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(24 * 60 * 60),
     ping: Duration::from_secs(60),
@@ -44,7 +44,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     overflow: Duration::from_secs(60),
 };
 
-/// An open stream of another server.
+/// State owned by an incoming stream's task.
 pub(super) struct IncomingStream {
     server: Arc<Server>,
     stream: OpenStream,
@@ -53,22 +53,22 @@ pub(super) struct IncomingStream {
     peer: Arc<Peer>,
     budget: StreamBudget,
     queues: Option<SenderQueues>,
-    /// Claims that are being checked.
+    /// Dialback verifications in progress.
     checks: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
     check_budget: Budget<()>,
-    /// Number of claims so far.
+    /// Number of dialback requests received so far.
     assertions: usize,
-    /// Number of received stanzas, if the peer wants acknowledgements.
+    /// Number of stanzas received, if the remote server has enabled acks.
     received: Option<u32>,
 }
 
-#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and none is stored")]
+#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and events are never stored")]
 enum Event {
     Stream(StreamEvent),
     Checked(Domains, Outcome),
 }
 
-/// End of a stream, with an error if there is one.
+/// The error to close the stream with, if any.
 type End = Option<StreamError>;
 
 impl IncomingStream {
@@ -96,13 +96,14 @@ impl IncomingStream {
             received: None,
             server: server.clone(),
         };
+
         let begun = match domain {
             Some(domain) => this.accept(domain, None, Proof::Certificate),
             None => Ok(()),
         };
         let begun = match (begun, next) {
             (Ok(()), Some(element)) => this.element(&element).await,
-            (begun, _) => begun,
+            (result, _) => result,
         };
         let end = match begun {
             Ok(()) => this.run().await,
@@ -115,18 +116,18 @@ impl IncomingStream {
     async fn run(&mut self) -> End {
         let (peer, stopping) = (self.peer.clone(), self.server.stopping.clone());
         let limit = Duration::from_secs(self.server.settings.load().timeout_secs);
-        // Another server may need that long to confirm a key.
+        // Leave enough time for the authoritative server to verify a dialback key.
         let proof_until = Instant::now() + 2 * limit;
         loop {
             let event = tokio::select! {
                 event = poll_fn(|cx| self.poll_event(cx)) => event,
                 () = stopping.cancelled() => return Some(shutting_down()),
                 () = peer.closing.cancelled() => {
-                    let text = "an administrator has closed the connection";
+                    let text = "connection closed by an administrator";
                     return Some(StreamError::with_text(StreamCondition::Reset, text));
                 }
                 () = sleep_until(proof_until), if peer.domains() == 0 => {
-                    let text = "the check of your domain took too long";
+                    let text = "domain verification timed out";
                     return Some(StreamError::with_text(StreamCondition::ConnectionTimeout, text));
                 }
             };
@@ -139,7 +140,7 @@ impl IncomingStream {
                 }
                 Event::Stream(StreamEvent::Failed(ConnectionError::Stream(error))) => Err(error),
                 Event::Stream(StreamEvent::Failed(ConnectionError::Lost(error))) => {
-                    tracing::debug!(target: "s2s", %error, "a connection of another server was lost");
+                    tracing::debug!(target: "s2s", %error, "incoming connection lost");
                     return None;
                 }
                 Event::Stream(StreamEvent::Timer(event)) => timeout(event),
@@ -167,20 +168,22 @@ impl IncomingStream {
             let condition = error.condition.as_str();
             base::metrics::S2S_STREAM_ERRORS.with(condition).increment();
             tracing::info!(
-                target: "s2s", condition, text = error.text.as_deref(), "a stream of another server was ended"
+                target: "s2s", condition, text = error.text.as_deref(), "closed incoming stream with an error"
             );
         }
-        // A peer with acknowledgements knows what has not arrived. Any other one would lose it without a word.
+        // With acks, the remote server knows which stanzas did not arrive. Without them, stanzas in flight would be
+        // lost silently.
         let must_read_on = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domains() > 0;
-        let Some(error) = end.as_ref().filter(|_| must_read_on) else {
-            return self.stream.close(end.as_ref()).await;
+        let error = match &end {
+        Some(error) if must_read_on => error,
+        _ => return self.stream.close(end.as_ref()).await,
         };
         self.stream.connection().write_error(error);
         let _ = tokio::time::timeout(LAST_STANZAS_TIMEOUT, self.read_last_stanzas()).await;
         self.stream.close(None).await;
     }
 
-    /// Routes the stanzas that the peer has sent before it learned that this server stops (RFC 6120 §4.4).
+    /// Routes stanzas that the remote server sent before it learned of our shutdown (RFC 6120 §4.4).
     async fn read_last_stanzas(&mut self) {
         loop {
             let frame = match self.stream.connection().next_parsed() {
@@ -206,7 +209,7 @@ impl IncomingStream {
             Frame::Element(element) => self.element(&element).await,
             Frame::Open(_) | Frame::Close => Err(StreamError::with_text(
                 StreamCondition::BadFormat,
-                "no new stream header is allowed now",
+                "unexpected stream header",
             )),
         }
     }
@@ -217,8 +220,8 @@ impl IncomingStream {
         let server = &self.server;
         let to = stanza.to.as_ref().map_or("", Jid::domain);
         if !server.router.services().is_local(to) {
-            // The domain was removed after the peer had proved its own to it.
-            let text = "this server no longer has that domain";
+            // The local domain was removed after the stream was authenticated.
+            let text = "this domain is no longer hosted here";
             let error = StanzaError::with_text(Condition::RemoteServerNotFound, text);
             server.router.return_to_sender(&stanza, &error).await;
             return Ok(());
@@ -231,22 +234,23 @@ impl IncomingStream {
         self.queues.get_or_insert_with(start).push(stanza).await
     }
 
-    /// RFC 6120 §8.1.1.2, §8.1.2.2: both addresses are required, and the sender has a domain of the peer.
+    /// Checks that `from` and `to` are present and that the sender's domain is authenticated (RFC 6120 §8.1.1.2,
+    /// §8.1.2.2).
     fn check_addresses(&self, stanza: &Stanza) -> Result<(), StreamError> {
         if self.peer.domains() == 0 {
             return Err(not_authorized());
         }
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
-            let text = "a stanza between servers has both addresses";
+            let text = "s2s stanzas must have both `from` and `to` attributes";
             return Err(StreamError::with_text(StreamCondition::ImproperAddressing, text));
         };
         if !self.peer.may_send(from.domain(), to.domain()) {
-            let text = "you have not proved the domain of the sender to the domain of the recipient";
+            let text = "the sender's domain is not authenticated for the recipient's domain";
             return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
         }
-        // The rules may have changed since the stream was opened.
+        // The federation policy may have changed since the stream was opened.
         if !self.server.allows(from.domain()) {
-            let text = "this server does not talk to your domain";
+            let text = "federation with your domain is not allowed";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
         Ok(())
@@ -275,17 +279,17 @@ impl IncomingStream {
                 self.acknowledge();
                 Ok(())
             }
-            // The peer closes the stream after an error.
+            // The remote server closes the stream after sending an error.
             (ns::STREAM, "error") => Ok(()),
             _ if self.peer.domains() == 0 => Err(not_authorized()),
             _ => Err(StreamError::with_text(
                 StreamCondition::UnsupportedStanzaType,
-                "unknown element on the stream",
+                "unknown top-level element",
             )),
         }
     }
 
-    /// XEP-0198 §4: the stanzas that this server is responsible for now.
+    /// Acks all stanzas received so far, accepting responsibility for them (XEP-0198 §4).
     fn acknowledge(&mut self) {
         if let Some(received) = self.received {
             let ack = Element::new("a", ns::STREAM_MANAGEMENT).attr("h", received.to_string());
@@ -300,23 +304,24 @@ impl IncomingStream {
                 self.answer_verify(&domains, id, &key).await;
                 Ok(())
             }
-            // Nobody has asked on this stream. Some servers have believed such answers (CVE-2012-3525).
+            // We never send dialback requests on an incoming stream. Trusting an unsolicited response would allow
+            // domain spoofing (CVE-2012-3525).
             Some(Dialback::ClaimAnswer { .. } | Dialback::VerifyAnswer { .. }) => Err(StreamError::with_text(
                 StreamCondition::NotAuthorized,
-                "this answers no request of this server",
+                "unsolicited dialback response",
             )),
             None => Err(StreamError::with_text(
                 StreamCondition::ImproperAddressing,
-                "dialback needs two domains",
+                "dialback requires `from` and `to` domains",
             )),
         }
     }
 
-    /// The peer claims a domain. Its server has to confirm the key.
+    /// Starts verifying a dialback request with the claimed domain's authoritative server.
     fn check_assertion(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
         self.assertions += 1;
         if self.assertions > DOMAINS_MAX {
-            let text = "use another connection for more domains";
+            let text = "too many domains on this stream; open another connection";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
         let services = self.server.router.services();
@@ -333,6 +338,7 @@ impl IncomingStream {
             self.answer_assertion(domains, Outcome::Error(condition.into()));
             return Ok(());
         }
+
         let (server, stream) = (self.server.clone(), self.id.clone());
         let (source, budget) = (self.source, self.check_budget.clone());
         self.checks.push(Box::pin(async move {
@@ -361,7 +367,7 @@ impl IncomingStream {
         self.stream.connection().write_xml(&answer.to_xml());
     }
 
-    /// The peer may send stanzas of this domain from now on.
+    /// Marks `remote` as authenticated, allowing it to send stanzas on this stream.
     fn accept(&mut self, remote: String, local: Option<String>, proof: Proof) -> Result<(), StreamError> {
         let is_counted = |domain| self.budget.add_domain(&self.server, domain);
         if !remote.parse().is_ok_and(is_counted) {
@@ -369,7 +375,7 @@ impl IncomingStream {
             return Err(StreamError::with_text(StreamCondition::ResourceConstraint, text));
         }
         base::metrics::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
-        tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "another server has proved its domain");
+        tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "remote server authenticated");
         self.server.retry_everywhere(&remote);
         self.peer.add_domain(ProvedDomain { remote, local, proof });
         let limits = self.server.settings.load().limits();
@@ -377,7 +383,7 @@ impl IncomingStream {
         Ok(())
     }
 
-    /// Another server asks whether this one has made a key (XEP-0220 §2.2.2).
+    /// Acts as the authoritative server, reporting whether we generated a dialback key (XEP-0220 §2.2.2).
     async fn answer_verify(&mut self, domains: &Domains, id: String, key: &str) {
         let outcome = if !self.server.router.services().is_local(&domains.to) {
             Outcome::Error(Condition::ItemNotFound.into())
@@ -399,9 +405,9 @@ fn timeout(event: TimerEvent) -> Result<(), StreamError> {
         TimerEvent::Idle | TimerEvent::AckRequestDue | TimerEvent::MayRead | TimerEvent::OverflowTimeout => {
             return Ok(());
         }
-        TimerEvent::PingTimeout => "the connection was not used for a day",
-        TimerEvent::WriteTimeout => "what was sent is not read",
-        TimerEvent::ElementTimeout => "a stanza was begun and not ended",
+        TimerEvent::PingTimeout => "the connection was idle for 24 hours",
+        TimerEvent::WriteTimeout => "write timed out; the remote server is not reading",
+        TimerEvent::ElementTimeout => "timed out waiting for the rest of a stanza",
     };
     Err(StreamError::with_text(StreamCondition::ConnectionTimeout, text))
 }

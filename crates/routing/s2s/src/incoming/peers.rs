@@ -1,4 +1,4 @@
-//! Open incoming streams, with the domains that their peers have proved.
+//! Registry of open incoming streams and the domains authenticated on them.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -8,31 +8,31 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{DomainName, Proof};
 
-/// All incoming streams of this node whose negotiation is over.
+/// All negotiated incoming streams on this node.
 #[derive(Default)]
 pub(crate) struct Peers(Mutex<Vec<Arc<Peer>>>);
 
-/// The other end of an incoming stream.
+/// The remote server at the other end of an incoming stream.
 pub(crate) struct Peer {
     address: SocketAddr,
     is_encrypted: bool,
     /// When the stream was opened.
     since: Timestamp,
     proved: Mutex<Vec<ProvedDomain>>,
-    /// Cancelled when an operator closes the stream.
+    /// Canceled when an administrator closes the stream.
     pub(super) closing: CancellationToken,
 }
 
-/// A domain that a peer may send stanzas from.
+/// A domain that is allowed to send stanzas on a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvedDomain {
     pub(crate) remote: String,
-    /// The domain of this server that it may send stanzas to; `None`: all. Dialback proves pairs of domains.
+    /// The local domain it may send to, or `None` for any. Dialback authenticates only a specific pair.
     pub(crate) local: Option<String>,
     pub(crate) proof: Proof,
 }
 
-/// An incoming stream, for operators.
+/// A diagnostic snapshot of an incoming stream.
 pub(crate) struct PeerReport {
     pub(crate) address: SocketAddr,
     pub(crate) is_encrypted: bool,
@@ -41,7 +41,6 @@ pub(crate) struct PeerReport {
 }
 
 impl Peers {
-    /// Adds a stream.
     pub(super) fn add(&self, address: SocketAddr, is_encrypted: bool, since: Timestamp) -> Arc<Peer> {
         let peer = Arc::new(Peer {
             address,
@@ -54,15 +53,14 @@ impl Peers {
         peer
     }
 
-    /// Removes a stream that has ended.
     pub(super) fn remove(&self, peer: &Arc<Peer>) {
         self.0.lock().retain(|other| !Arc::ptr_eq(other, peer));
     }
 
-    /// Closes the streams of a domain and its subdomains. Returns their number.
+    /// Closes all streams from `domain` and its subdomains, and returns how many there were.
     pub(crate) fn close(&self, domain: &DomainName) -> usize {
         let peers = self.0.lock();
-        let is_covered = |peer: &&Arc<Peer>| peer.proved.lock().iter().any(|proved| domain.covers(&proved.remote));
+        let is_covered = |peer: &&Arc<Peer>| peer.proved.lock().iter().any(|entry| domain.covers(&entry.remote));
         let of_domain: Vec<&Arc<Peer>> = peers.iter().filter(is_covered).collect();
         for peer in &of_domain {
             peer.closing.cancel();
@@ -70,7 +68,7 @@ impl Peers {
         of_domain.len()
     }
 
-    /// All streams, the oldest first.
+    /// Returns a snapshot of all streams, oldest first.
     pub(crate) fn report(&self) -> Vec<PeerReport> {
         let peers = self.0.lock();
         let report = |peer: &Arc<Peer>| PeerReport {
@@ -84,7 +82,7 @@ impl Peers {
 }
 
 impl Peer {
-    /// Records that the peer has proved a domain.
+    /// Records an authenticated domain, ignoring duplicates.
     pub(super) fn add_domain(&self, domain: ProvedDomain) {
         let mut proved = self.proved.lock();
         if !proved.contains(&domain) {
@@ -92,12 +90,12 @@ impl Peer {
         }
     }
 
-    /// Number of proved domains.
+    /// Returns the number of authenticated domains.
     pub(super) fn domains(&self) -> usize {
         self.proved.lock().len()
     }
 
-    /// Whether the peer may send stanzas from one domain to the other.
+    /// Returns whether this stream may carry stanzas from `remote` to `local`.
     pub(super) fn may_send(&self, remote: &str, local: &str) -> bool {
         let allows = |domain: &ProvedDomain| {
             domain.remote == remote && domain.local.as_deref().is_none_or(|allowed| allowed == local)

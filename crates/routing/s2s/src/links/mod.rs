@@ -1,8 +1,10 @@
-//! Outgoing connections by their pair of domains, and the stanzas that wait for them.
+//! Outgoing links. A link is the queue and connection state for one pair of local and remote domains.
 //!
-//! Each pair has a stream of its own, because a stream proves one domain. The stanzas of a sender stay in their order.
-//! The number of links is limited: in total, and for the party that has started them (`shares`). A link that is within
-//! these limits connects at once, so nobody waits for the silent servers of somebody else.
+//! Each pair needs its own stream, because a stream authenticates a single domain. At most one task serves a link,
+//! which keeps each sender's stanzas in order.
+//!
+//! The number of links is limited both globally and per initiating party (see `quotas`). Within those limits, a link
+//! connects immediately, so one user's unresponsive servers never delay another user.
 
 mod outage;
 
@@ -26,24 +28,24 @@ use crate::{
 };
 use outage::Outage;
 
-/// Number of running links from which each new one closes the stream that was not used for the longest time. So streams
-/// to thousands of invented domains do not keep others from being reached.
+/// Number of running links above which each new link evicts the least recently used stream. This stops streams to
+/// thousands of bogus domains from crowding out legitimate ones.
 const RUNNING_LINKS_BEFORE_CLOSING: usize = 4_000;
-/// Memory that a waiting stanza needs besides its content, in bytes.
+/// Memory overhead per queued stanza, in addition to its content.
 const QUEUED_BYTES: usize = 512;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "s2s_queue",
-    subject: "Stanzas that wait for one connection to another server",
+    subject: "Stanzas queued per outgoing s2s connection",
     unit: Unit::Count,
     bounds: &[
         ("connection", Bound::Property("s2s.max_queued")),
         ("remote domains", Bound::PartOf("s2s.max_queued", QUEUE_DIVISOR)),
     ],
-    excess: "The stanza is refused.",
+    excess: "The stanza is rejected.",
 };
 
-/// A domain of this server, and one of another.
+/// The local and remote domains that identify a link.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Pair {
     pub(crate) local: String,
@@ -51,7 +53,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// The domains of a stanza's sender, who is here, and of its recipient.
+    /// Returns the pair for a stanza from a local sender to a remote recipient.
     pub(crate) fn of(from: &Jid, to: &Jid) -> Self {
         Self {
             local: from.domain().to_owned(),
@@ -60,13 +62,13 @@ impl Pair {
     }
 }
 
-/// A stanza for another server. It counts for its party until it is dropped.
+/// A stanza bound for a remote server. It counts toward its party's memory quota until dropped.
 pub(crate) struct Waiting {
     pub(crate) stanza: Stanza,
     since: Instant,
     /// See [`router::Router::retry_time`].
     retry_time: Duration,
-    /// Whether it was written to a stream that broke.
+    /// Whether the stanza was already written once to a stream that then failed.
     is_repeated: bool,
     /// See [`router::Flow::initiator`].
     pub(crate) has_initiator: bool,
@@ -85,8 +87,10 @@ impl Waiting {
         }
     }
 
-    /// Whether the stanza is sent again if its stream breaks before it is acknowledged. That happens once, because the
-    /// stanza itself may break streams. Clients know a repeated message of a room by its ID (XEP-0359).
+    /// Returns whether to resend the stanza if its stream fails before it is acked.
+    ///
+    /// A stanza is resent at most once, since it may itself be the cause of the failure. Clients deduplicate room
+    /// messages by stanza ID (XEP-0359).
     pub(crate) fn can_repeat(&self) -> bool {
         !self.retry_time.is_zero() && !self.is_repeated
     }
@@ -109,11 +113,11 @@ impl Borrow<Stanza> for Waiting {
     }
 }
 
-/// Reason why a stanza is not queued.
+/// The reason a stanza could not be queued.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) error: StanzaError,
-    /// The limit, if the party of the stanza has reached one.
+    /// The limit that was hit, if the stanza's party exceeded its own quota.
     pub(crate) limit: Option<&'static Limit>,
 }
 
@@ -124,52 +128,54 @@ impl Refusal {
     }
 }
 
-/// The connection of one pair. It stays in memory without a stream, to remember the last failure.
+/// The queue and connection state for one domain pair. It outlives its stream in order to cache the last failure.
 pub(crate) struct Link {
     pub(crate) pair: Pair,
     pub(crate) queue: StanzaQueue<Waiting>,
     state: Mutex<State>,
-    /// Held while a long answer is added to the queue.
+    /// Held while a large response is being enqueued.
     answering: Arc<tokio::sync::Mutex<()>>,
+    /// Notified to cut the reconnection backoff short.
     pause_ended: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// Whether a task serves the link.
+    /// Whether a task is serving the link.
     is_running: bool,
-    /// Of the party whose stanza has started that task, until a local account besides it uses the open stream.
+    /// Charges the link to the party that started its task. Released once a different local account uses the open
+    /// stream.
     permit: Option<LinkPermit>,
     stream: Option<OpenLink>,
-    /// Time of the last stanza, or at which the stream was opened. `None` if it was told to close since.
+    /// When the link last queued a stanza or opened its stream. `None` if it has since been asked to close.
     used_at: Option<Instant>,
     failure: Option<(Failure, Instant)>,
     outage: Option<Outage>,
-    /// Ends the stream when an operator closes it, or when there are too many.
+    /// Canceled to close the stream, either by an administrator or by eviction.
     closing: CancellationToken,
 }
 
-/// An open stream, for operators.
+/// Diagnostic details about a link's open stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenLink {
-    /// Address of the other server.
+    /// The remote server's socket address.
     pub(crate) address: SocketAddr,
-    /// Proof of this server's domain.
+    /// The method by which we authenticated.
     pub(crate) proof: Proof,
     pub(crate) is_encrypted: bool,
     /// When the stream was opened.
     pub(crate) since: Timestamp,
 }
 
-/// State of a link, for operators.
+/// A diagnostic snapshot of a link.
 pub(crate) struct LinkReport {
     pub(crate) is_running: bool,
     pub(crate) stream: Option<OpenLink>,
-    /// The last failure, unless a stream was opened since.
+    /// The most recent failure, unless a stream has been opened since.
     pub(crate) failure: Option<String>,
 }
 
-/// All links of this node.
+/// All outgoing links on this node.
 #[derive(Default)]
 pub(crate) struct Links {
     links: Mutex<HashMap<Pair, Arc<Link>>>,
@@ -177,8 +183,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Adds a stanza to the queue of its pair. Returns the link if a task has to be started for it. Without a party, the
-    /// stanza counts for nobody.
+    /// Queues a stanza and charges it to `party`, if any. Returns the link if the caller must spawn a task to serve it.
     pub(crate) fn push(
         &self,
         pair: Pair,
@@ -193,10 +198,11 @@ impl Links {
         let is_new = link.is_none();
         let link = link.unwrap_or_else(|| Arc::new(Link::new(pair)));
         let mut state = link.state.lock();
-        if let Some(error) = state.recent_failure(settings).filter(|_| is_urgent) {
+
+        if is_urgent && let Some(error) = state.recent_failure(settings) {
             return Err(Refusal { error, limit: None });
         }
-        let permit = self.take_link(party.filter(|_| !state.is_running), settings)?;
+        let permit = if state.is_running { None } else { self.take_link(party, settings)? };
         if is_new {
             forget_unused(&mut links)?;
         }
@@ -204,6 +210,7 @@ impl Links {
         if is_urgent {
             link.end_pause(&state);
         }
+
         state.used_at = Some(Instant::now());
         if mem::replace(&mut state.is_running, true) {
             let is_other = |permit: &LinkPermit| party.is_some_and(|it| !it.is_remote && it != permit.party());
@@ -212,6 +219,7 @@ impl Links {
             }
             return Ok(None);
         }
+
         state.permit = permit;
         drop(state);
         if is_new {
@@ -222,7 +230,7 @@ impl Links {
     }
 
     fn take_link(&self, party: Option<Party<'_>>, settings: &Settings) -> Result<Option<LinkPermit>, Refusal> {
-        let text = "you are writing to too many other servers at the same time; try again later";
+        let text = "you are sending to too many remote servers; try again later";
         let permit = party.map(|party| self.shares.take_link(party, settings));
         permit.transpose().map_err(|limit| Refusal::full(limit, text))
     }
@@ -234,7 +242,7 @@ impl Links {
         party: Option<Party<'_>>,
         settings: &Settings,
     ) -> Result<(), Refusal> {
-        let text = "too many of your stanzas wait for other servers; try again later";
+        let text = "too many of your stanzas are queued for remote servers; try again later";
         let bytes = waiting.stanza.size() + QUEUED_BYTES;
         let memory = party.map(|party| self.shares.take_bytes(party, bytes, settings));
         waiting.memory = memory.transpose().map_err(|limit| Refusal::full(limit, text))?;
@@ -244,13 +252,13 @@ impl Links {
         }
         link.queue.push(waiting, limits).map_err(|_| {
             QUEUE.count_refusal();
-            Refusal::full(None, "too many stanzas wait for the server of this domain")
+            Refusal::full(None, "too many stanzas are queued for this domain")
         })
     }
 
-    /// Records an open stream.
+    /// Records that a link's stream is open, clearing any failure or outage.
     pub(crate) fn set_open(&self, link: &Link, stream: OpenLink, settings: &Settings) {
-        // When the link was started, all others may have been connecting still.
+        // Try eviction again: when this link started, all candidates may still have been connecting.
         self.make_room(&self.links.lock(), link, settings);
         let mut state = link.state.lock();
         state.stream = Some(stream);
@@ -259,8 +267,8 @@ impl Links {
         state.outage = None;
     }
 
-    /// Closes one stream if a new link is near a limit. So a party is refused only while it starts links faster than they
-    /// end.
+    /// Evicts one stream if the new link brings a quota close to its limit. As a result, a party is rejected only while
+    /// it opens links faster than they close.
     fn make_room(&self, links: &HashMap<Pair, Arc<Link>>, new: &Link, settings: &Settings) {
         let state = new.state.lock();
         let permit = state.permit.as_ref();
@@ -277,18 +285,17 @@ impl Links {
         }
     }
 
-    /// The link of a pair, if there was any.
     pub(crate) fn get(&self, pair: &Pair) -> Option<Arc<Link>> {
         self.links.lock().get(pair).cloned()
     }
 
-    /// All links, in no order.
+    /// Returns all links in arbitrary order.
     pub(crate) fn all(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().cloned().collect()
     }
 }
 
-/// Makes room for one more pair, if the table is full.
+/// Removes idle links if the table is full. Fails if that frees no space.
 fn forget_unused(links: &mut HashMap<Pair, Arc<Link>>) -> Result<(), Refusal> {
     if links.len() >= LINKS_MAX {
         links.retain(|_, link| link.state.lock().is_running);
@@ -297,12 +304,13 @@ fn forget_unused(links: &mut HashMap<Pair, Arc<Link>>) -> Result<(), Refusal> {
         return Ok(());
     }
     LINKS.count_refusal();
-    let text = "this server has too many connections with other servers; try again later";
+    let text = "this server has too many connections to remote servers; try again later";
     Err(Refusal::full(None, text))
 }
 
-/// If more than `running_max` links are running, closes the open stream of the chosen parties that was not used for the
-/// longest time. The next stanza for its domain opens a new one. A link in an outage counts as open.
+/// Closes the least recently used stream among the selected parties, if more than `running_max` links are running.
+///
+/// Links in an outage are also eligible. The next stanza for an evicted link opens a new stream.
 fn close_least_used(
     links: &HashMap<Pair, Arc<Link>>,
     running_max: usize,
@@ -312,7 +320,10 @@ fn close_least_used(
     let open = links.values().filter_map(|link| {
         let state = link.state.lock();
         running += usize::from(state.is_running);
-        let used_at = (state.used_at).filter(|_| state.stream.is_some() || state.outage.is_some())?;
+        if state.stream.is_none() && state.outage.is_none() {
+        return None;
+        }
+        let used_at = state.used_at?;
         is_chosen(state.permit.as_ref().map(LinkPermit::party)).then_some((used_at, link))
     });
     if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
@@ -326,7 +337,7 @@ fn close_least_used(
 }
 
 impl State {
-    /// Error of the last attempt to connect, while it is too early for the next one.
+    /// Returns the error from the last connection attempt if it is still too early to retry.
     fn recent_failure(&self, settings: &Settings) -> Option<StanzaError> {
         let (failure, at) = self.failure.as_ref()?;
         let is_resting = !self.is_running || self.is_paused();
@@ -349,11 +360,11 @@ impl Link {
         }
     }
 
-    /// Waits until the share of the other server has room for a long answer. The next one waits until the permit is
-    /// dropped.
+    /// Waits until the remote server's queue quota has room for a large response. Other callers block until the
+    /// returned guard is dropped.
     pub(crate) async fn reserve_answer(&self, limits: QueueLimits) -> OwnedMutexGuard<()> {
         let permit = Arc::clone(&self.answering).lock_owned().await;
-        // Stanzas that wait for an acknowledgement take a part of the share, too.
+        // Leave headroom, because unacked stanzas also count toward the quota.
         let part = QueueLimits {
             stanzas: limits.stanzas / QUEUE_DIVISOR / 2,
             bytes: limits.bytes / QUEUE_DIVISOR / 2,
@@ -362,7 +373,8 @@ impl Link {
         permit
     }
 
-    /// Records the end of a stream. Returns false if more stanzas wait; otherwise the task of the link ends.
+    /// Records that the stream has closed. Returns `true` if the queue is empty, in which case the link's task must
+    /// exit.
     pub(crate) fn rest(&self) -> bool {
         let mut state = self.state.lock();
         state.stream = None;
@@ -373,18 +385,18 @@ impl Link {
         !state.is_running
     }
 
-    /// Waits until no stanza waits. Returns whether a stream has taken them.
+    /// Waits until the queue is empty. Returns whether the stanzas were written to a stream rather than bounced.
     pub(crate) async fn wait_until_sent(&self) -> bool {
         self.queue.until_half_empty(QueueLimits { stanzas: 0, bytes: 0 }).await;
         self.state.lock().failure.is_none()
     }
 
-    /// Cancelled by [`Link::close`].
+    /// Returns the token that [`Link::close`] cancels.
     pub(crate) fn closing(&self) -> CancellationToken {
         self.state.lock().closing.clone()
     }
 
-    /// Closes the stream, and allows a new attempt at once. Returns whether there was a stream.
+    /// Closes the stream and allows an immediate reconnection. Returns whether the link was running.
     pub(crate) fn close(&self) -> bool {
         let mut state = self.state.lock();
         state.failure = None;
@@ -394,7 +406,6 @@ impl Link {
         state.is_running
     }
 
-    /// State for operators.
     pub(crate) fn report(&self) -> LinkReport {
         let state = self.state.lock();
         LinkReport {

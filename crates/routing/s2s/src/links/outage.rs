@@ -1,8 +1,8 @@
-//! Links whose server cannot be reached.
+//! Retry handling for links whose remote server is unreachable.
 //!
-//! Most stanzas return to their senders after one attempt. Those of chat rooms wait ([`router::Router::retry_time`]), and
-//! the link tries again. So an occupant misses nothing when the other server restarts. They count for their party
-//! meanwhile, and so does the link.
+//! Most stanzas are bounced after one failed attempt. Room stanzas stay queued for [`router::Router::retry_time`] while
+//! the link reconnects with backoff, so occupants miss nothing when their server restarts. Both the stanzas and the
+//! link keep counting toward their party's quotas in the meantime.
 
 use std::time::Duration;
 
@@ -13,22 +13,22 @@ use tokio::time::{Instant, timeout};
 use super::{Link, Links, Pair, Waiting};
 use crate::failure::Failure;
 
-/// The pause before the next attempt is this part of the outage so far: a tenth.
+/// The backoff is one tenth of the outage's duration so far.
 const PAUSE_DIVISOR: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Time in which a link keeps stanzas, and has no stream.
+/// A period during which a link holds stanzas but cannot connect.
 pub(super) struct Outage {
     since: Instant,
-    /// Whether the link waits for its next attempt.
+    /// Whether the link is waiting for its next attempt.
     pub(super) is_paused: bool,
-    /// Whether the link has to end, because there are too many.
+    /// Whether the link must give up to make room for others.
     pub(super) is_evicted: bool,
 }
 
 impl Links {
-    /// Ends the pause of all links to a domain, because its server is back.
+    /// Retries all links to `remote` immediately, because its server is back online.
     pub(crate) fn retry(&self, remote: &str) {
         let links = self.links.lock();
         for link in links.values().filter(|link| link.pair.remote == remote) {
@@ -49,7 +49,7 @@ impl Links {
         }
     }
 
-    /// Takes the stanzas of individual users from a link in an outage, such as private messages.
+    /// Removes and returns user-initiated stanzas, such as private messages, if the link is in an outage.
     pub(crate) fn take_initiated(&self, pair: &Pair) -> Vec<Stanza> {
         let Some(link) = self.get(pair) else { return Vec::new() };
         let state = link.state.lock();
@@ -59,8 +59,9 @@ impl Links {
         }
     }
 
-    /// Empties a full link in an outage. Only the presence stays that tells occupants of their removal. Returns the other
-    /// stanzas with their error; `None` if there is no outage.
+    /// Clears a full queue during an outage, keeping only the presence that notifies occupants of their removal.
+    ///
+    /// Returns the removed stanzas and the error to bounce them with, or `None` if there is no outage.
     pub(crate) fn take_overflow(&self, pair: &Pair) -> Option<(Vec<Stanza>, StanzaError)> {
         let link = self.get(pair)?;
         let state = link.state.lock();
@@ -71,8 +72,9 @@ impl Links {
 }
 
 impl Link {
-    /// Records that the server cannot be reached. Returns the stanzas that wait no longer, and the pause before the next
-    /// attempt. Without a pause nothing waits, and the task of the link ends.
+    /// Records a failed connection attempt, and returns the stanzas to bounce and the backoff before the next attempt.
+    ///
+    /// A backoff of `None` means that the queue is now empty and the link's task must exit.
     pub(crate) fn fail(&self, failure: Failure, may_retry: bool) -> (Vec<Stanza>, Option<Duration>) {
         let mut state = self.state.lock();
         let outage = state.outage.take();
@@ -85,6 +87,7 @@ impl Link {
             state.permit = None;
             return (returned, None);
         }
+
         let since = outage.map_or_else(Instant::now, |outage| outage.since);
         state.used_at.get_or_insert(since);
         state.outage = Some(Outage {
@@ -96,9 +99,9 @@ impl Link {
         (returned, Some(pause))
     }
 
-    /// Waits for the next attempt. Returns false if the link has to end instead.
-    pub(crate) async fn pause(&self, pause: Duration) -> bool {
-        let _ = timeout(pause, self.pause_ended.notified()).await;
+    /// Waits until the next attempt is due. Returns `false` if the link was evicted instead.
+    pub(crate) async fn pause(&self, delay: Duration) -> bool {
+    let _ = timeout(delay, self.pause_ended.notified()).await;
         let mut state = self.state.lock();
         state.outage.as_mut().is_some_and(|outage| {
             outage.is_paused = false;
@@ -106,7 +109,7 @@ impl Link {
         })
     }
 
-    /// Whether the last attempt has failed, and stanzas have waited since.
+    /// Returns whether stanzas are being held after a failed attempt.
     pub(crate) fn has_outage(&self) -> bool {
         self.state.lock().outage.is_some()
     }
@@ -117,7 +120,8 @@ impl Link {
         }
     }
 
-    /// Takes all other stanzas from the queue. The state must be locked, so that no new stanza comes between.
+    /// Removes and returns the stanzas that do not match `is_kept`. The caller must hold the state lock to exclude
+    /// concurrent pushes.
     fn keep_only(&self, is_kept: impl Fn(&Waiting) -> bool) -> Vec<Stanza> {
         let (kept, others): (Vec<_>, Vec<_>) = self.queue.take_all().into_iter().partition(is_kept);
         self.queue.put_back(kept);

@@ -44,7 +44,7 @@ async fn a_link_has_one_task_and_rests_without_stanzas() {
             .unwrap()
             .is_some()
     );
-    assert!(!link.rest(), "two stanzas wait");
+    assert!(!link.rest(), "two stanzas are still queued");
     assert_eq!(link.queue.take_all().len(), 2);
     assert!(link.rest());
     assert!(
@@ -69,7 +69,7 @@ async fn after_a_failure_stanzas_return_at_once_for_a_while() {
     link.fail(Failure::unreachable("silent"), true);
     assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerTimeout);
     link.close();
-    assert!(push().unwrap().is_some(), "an operator wants another attempt");
+    assert!(push().unwrap().is_some(), "closing the link should allow an immediate retry");
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,7 +97,7 @@ async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
         push(LINKS_MAX).err().unwrap().error.condition,
         Condition::ResourceConstraint
     );
-    assert!(push(0).unwrap().is_none(), "a known pair needs no room");
+    assert!(push(0).unwrap().is_none(), "an existing pair needs no new slot");
     let first = links.all().into_iter().next().unwrap();
     first.fail(Failure::unreachable("silent"), true);
     assert!(push(LINKS_MAX).unwrap().is_some());
@@ -166,7 +166,7 @@ async fn one_party_starts_few_links_and_its_unused_ones_make_room() {
 
         assert!(push(1003, mallory).is_err());
         push(1, "romeo@localhost").unwrap();
-        assert!(push(1003, mallory).is_ok(), "a shared stream counts for nobody");
+        assert!(push(1003, mallory).is_ok(), "a shared stream should not count toward any quota");
     }
 }
 
@@ -215,7 +215,7 @@ async fn in_an_outage_each_stanza_waits_for_its_own_time_and_attempts_become_rar
                 .map(|it| (it.id.clone().unwrap(), began.elapsed().as_secs())),
         );
         let Some(pause) = pause else { break };
-        assert!(push("request", 0).is_err(), "only rooms wait");
+        assert!(push("request", 0).is_err(), "only room stanzas are queued in an outage");
         assert!(link.pause(pause).await);
         attempts += 1;
     }

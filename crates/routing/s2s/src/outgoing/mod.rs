@@ -1,12 +1,10 @@
-//! Outgoing streams. One task serves each link: it connects when stanzas wait, and ends when the stream is not used any
-//! more.
+//! Outgoing s2s streams.
 //!
-//! | step | module |
-//! |---|---|
-//! | addresses, and a connection to one of them | `dns`, `dialer` |
-//! | headers, features and TLS; proof of this server's domain | `negotiation` |
-//! | stanzas, acknowledgements (XEP-0198), end | `open` |
-//! | stanzas of a stream that breaks | `sent` |
+//! Each link is served by one task, which connects when stanzas are queued and exits when the stream goes idle.
+//!
+//! - `negotiation`: stream headers, TLS and authentication
+//! - `open`: sending stanzas, acks (XEP-0198) and closing
+//! - `sent`: deciding what to resend or bounce when a stream fails
 
 mod negotiation;
 mod open;
@@ -26,15 +24,15 @@ use crate::{
 pub(crate) use negotiation::{Negotiation, next_frame};
 use open::OutgoingStream;
 
-/// Connects and sends the stanzas of a link, until none wait.
+/// Serves a link, reconnecting as needed, until a stream ends with nothing left in the queue.
 pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
     loop {
         let closing = link.closing();
         let outcome = tokio::select! {
             outcome = connect(&server, &link.pair) => outcome,
-            () = closing.cancelled() => Err(Failure::unreachable("an administrator has closed the connection")),
+            () = closing.cancelled() => Err(Failure::unreachable("connection closed by an administrator")),
         };
-        // The domain may have been blocked since the stanzas came.
+        // The domain may have been blocked since the stanzas were queued.
         let is_allowed = server.allows(&link.pair.remote);
         let outcome = if is_allowed {
             outcome
@@ -48,7 +46,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                 if !link.has_outage() {
                     tracing::info!(
                         target: "s2s", local = link.pair.local, remote = link.pair.remote, %failure,
-                        "could not connect to another server"
+                        "failed to connect to remote server"
                     );
                 }
                 match wait_for_retry(&server, &link, &failure).await {
@@ -57,10 +55,11 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                 }
             }
         };
+
         base::metrics::S2S_CONNECTIONS_OPENED.increment();
         tracing::info!(
             target: "s2s", local = link.pair.local, remote = link.pair.remote, %address,
-            proof = stream.proof().as_str(), "connected to another server"
+            proof = stream.proof().as_str(), "connected to remote server"
         );
         let open = OpenLink {
             address,
@@ -69,6 +68,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
             since: server.now(),
         };
         server.links.set_open(&link, open, &server.settings.load());
+
         let unconfirmed = stream.serve(&server, &link, &closing).await;
         link.queue.put_back(unconfirmed.not_sent);
         let error = router::in_doubt();
@@ -84,8 +84,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
     }
 }
 
-/// Returns the stanzas that wait no longer after a failed attempt. If others are left, waits for the next attempt and
-/// returns true.
+/// Bounces the stanzas that cannot wait for a retry. If any remain, backs off and returns `true`.
 async fn wait_for_retry(server: &Server, link: &Link, failure: &Failure) -> bool {
     loop {
         let (returned, pause) = link.fail(failure.clone(), !server.stopping.is_cancelled());
@@ -97,24 +96,24 @@ async fn wait_for_retry(server: &Server, link: &Link, failure: &Failure) -> bool
     }
 }
 
-/// Answers a stanza that the other server does not take (XEP-0478 §4).
+/// Rejects a stanza that exceeds the remote server's limits (XEP-0478 §4).
 async fn refuse_too_large(server: &Server, pair: &Pair, stanza: &Stanza) {
     tracing::info!(
         target: "s2s", local = pair.local, remote = pair.remote, id = stanza.id.as_deref(), bytes = stanza.size(),
-        "a stanza is too large or too complex for another server"
+        "stanza too large or complex for remote server"
     );
-    let text = "the stanza is larger or more complex than the server of its recipient allows";
+    let text = "the stanza is too large or complex for the recipient's server";
     let error = StanzaError::with_text(Condition::PolicyViolation, text);
     if stanza.kind != Kind::Iq(IqType::Result) {
         return server.router.return_to_sender(stanza, &error).await;
     }
-    // The recipient waits for an answer.
+    // The recipient is waiting for this IQ result, so send an error in its place.
     let mut answer = Stanza::iq(IqType::Error).child(&error.to_element());
     (answer.from, answer.to, answer.id) = (stanza.from.clone(), stanza.to.clone(), stanza.id.clone());
     server.router.route(answer).await;
 }
 
-/// Opens a stream within the time limit, and proves this server's domain. Returns the address of the other server, too.
+/// Opens and authenticates a stream within the connection timeout. Returns it together with the remote socket address.
 async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, OutgoingStream), Failure> {
     let limit = Duration::from_secs(server.settings.load().timeout_secs);
     let connecting = async {
@@ -125,7 +124,7 @@ async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, Outgo
             let mut negotiation = Negotiation::new(server, pair);
             let mut outcome = negotiation.open_for_stanzas(socket, address.is_direct_tls).await;
             if outcome.is_err() && negotiation.is_certificate_refused() {
-                // Some servers end the stream then. Dialback is the second chance.
+                // Some servers close the stream after rejecting a certificate, so reconnect and use dialback.
                 if let Ok(socket) = dialer::connect(address).await {
                     negotiation = Negotiation::new(server, pair).without_certificate();
                     outcome = negotiation.open_for_stanzas(socket, address.is_direct_tls).await;
@@ -136,13 +135,12 @@ async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, Outgo
                 Err(failure) => last = Some(failure),
             }
         }
-        Err(last.unwrap_or_else(|| Failure::unreachable(format!("it cannot be reached: {}", dialer.last_error()))))
+        Err(last.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
     };
-    let too_late = || Failure::unreachable(format!("there was no open stream after {} s", limit.as_secs()));
+    let too_late = || Failure::unreachable(format!("connection timed out after {} s", limit.as_secs()));
     timeout(limit, connecting).await.unwrap_or_else(|_| Err(too_late()))
 }
 
-/// Whether a stream feature is offered.
 fn is_offered(features: &Element, name: &str, ns: &str) -> bool {
     features.find(name, ns).is_some()
 }

@@ -1,4 +1,4 @@
-//! Headers, features, TLS and authentication of an outgoing stream (RFC 6120 §4–§6, XEP-0178, XEP-0220).
+//! Outgoing stream negotiation: headers, features, TLS and authentication (RFC 6120 §4–§6, XEP-0178, XEP-0220).
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use transport::{Io, Socket, TlsTarget};
 use super::{is_offered, open::OutgoingStream, sent::SAFE_BYTES};
 use crate::{Proof, Server, failure::Failure, links::Pair};
 
-/// Limits before authentication. Servers announce more features than clients do.
+/// Parser limits before authentication, raised to accommodate a remote server's stream features.
 const LIMITS: Limits = Limits {
     stanza_bytes: 64 << 10,
     nodes: 512,
     ..Limits::before_authentication()
 };
 
-/// Application protocol of direct TLS (XEP-0368 §2.2).
+/// ALPN identifier for direct TLS (XEP-0368 §2.2).
 const ALPN: &str = "xmpp-server";
 
-/// An outgoing stream on its way to be opened.
+/// One attempt to negotiate an outgoing stream.
 pub(crate) struct Negotiation<'a> {
     server: &'a Arc<Server>,
     pair: &'a Pair,
@@ -32,10 +32,10 @@ pub(crate) struct Negotiation<'a> {
     is_certificate_refused: bool,
 }
 
-/// A stream whose features are known.
+/// A stream on which headers have been exchanged and features received.
 pub(crate) struct BegunStream {
     pub(crate) connection: Box<dyn Connection>,
-    /// Id of the stream, from the other server.
+    /// The stream ID assigned by the remote server.
     id: String,
     features: Element,
     is_encrypted: bool,
@@ -51,7 +51,7 @@ impl<'a> Negotiation<'a> {
         }
     }
 
-    /// Proves this server's domain by dialback only.
+    /// Skips SASL EXTERNAL and authenticates by dialback only.
     pub(super) fn without_certificate(self) -> Self {
         Self {
             may_use_certificate: false,
@@ -59,12 +59,12 @@ impl<'a> Negotiation<'a> {
         }
     }
 
-    /// Whether the other server has refused this server's certificate.
+    /// Returns whether the remote server rejected our certificate.
     pub(super) fn is_certificate_refused(&self) -> bool {
         self.is_certificate_refused
     }
 
-    /// Opens a stream that the other server accepts stanzas on.
+    /// Negotiates and authenticates a stream so that it is ready to carry stanzas.
     pub(super) async fn open_for_stanzas(
         &mut self,
         socket: Socket,
@@ -88,7 +88,7 @@ impl<'a> Negotiation<'a> {
         ))
     }
 
-    /// Opens a stream up to its features, and encrypts it.
+    /// Exchanges stream headers and negotiates TLS, stopping short of authentication.
     pub(crate) async fn begin(&self, socket: Socket, is_direct_tls: bool) -> Result<BegunStream, Failure> {
         if is_direct_tls {
             let io = self.encrypt(socket.into(), Some(ALPN)).await?;
@@ -100,13 +100,13 @@ impl<'a> Negotiation<'a> {
             connection.write_element(&Element::new("starttls", ns::TLS));
             match next_frame(connection).await? {
                 Frame::Element(element) if element.is("proceed", ns::TLS) => {}
-                _ => return Err(Failure::unreachable("it refuses STARTTLS")),
+                _ => return Err(Failure::unreachable("the remote server rejected STARTTLS")),
             }
             connection.discard_white_space();
             if connection.has_unread() {
-                // An attacker may have sent it (CVE-2011-0411).
+                // An attacker may have injected this plaintext (CVE-2011-0411).
                 return Err(Failure::unreachable(
-                    "it sent something between STARTTLS and the TLS handshake",
+                    "unexpected data between STARTTLS and the TLS handshake",
                 ));
             }
             let io = stream.connection.into_io();
@@ -114,7 +114,7 @@ impl<'a> Negotiation<'a> {
             return self.begin_on(self.encrypt(io, None).await?, true).await;
         }
         if self.server.settings.load().is_tls_required {
-            return Err(Failure::unreachable("it offers no encryption"));
+            return Err(Failure::unreachable("the remote server does not offer TLS"));
         }
         Ok(stream)
     }
@@ -132,7 +132,7 @@ impl<'a> Negotiation<'a> {
         let needs_certificate = self.server.settings.load().needs_certificate(&self.pair.remote);
         match connected.certificate_error {
             Some(error) if needs_certificate => {
-                Err(Failure::unreachable(format!("its certificate is not valid: {error}")))
+                Err(Failure::unreachable(format!("the remote certificate is not valid: {error}")))
             }
             _ => Ok(connected.io),
         }
@@ -149,7 +149,7 @@ impl<'a> Negotiation<'a> {
         })
     }
 
-    /// Sends the stream header. Returns the id and the features of the other server.
+    /// Sends our stream header and returns the remote server's stream ID and features.
     async fn exchange_headers(&self, connection: &mut dyn Connection) -> Result<(String, Element), Failure> {
         connection.write_header(&StreamHeader {
             from: Some(self.pair.local.clone()),
@@ -159,20 +159,20 @@ impl<'a> Negotiation<'a> {
             lang: Some("en".to_owned()),
         });
         let Frame::Open(header) = next_frame(connection).await? else {
-            return Err(Failure::unreachable("it does not begin with a stream header"));
+            return Err(Failure::unreachable("the remote server did not send a stream header"));
         };
         if header.version.is_none() {
-            return Err(Failure::unreachable("it does not speak XMPP 1.0"));
+            return Err(Failure::unreachable("the remote server does not support XMPP 1.0"));
         }
         match next_frame(connection).await? {
             Frame::Element(features) if features.is("features", ns::STREAM) => {
                 Ok((header.id.unwrap_or_default(), features))
             }
-            _ => Err(Failure::unreachable("it announces no features")),
+            _ => Err(Failure::unreachable("the remote server did not send stream features")),
         }
     }
 
-    /// XEP-0178 §3. Returns false if dialback is left to try.
+    /// Attempts SASL EXTERNAL (XEP-0178 §3). Returns `false` if the caller should fall back to dialback.
     async fn prove_by_certificate(&mut self, stream: &mut BegunStream) -> Result<bool, Failure> {
         let mechanisms = stream.features.find("mechanisms", ns::SASL);
         let is_possible = mechanisms.is_some_and(|mechanisms| {
@@ -183,6 +183,7 @@ impl<'a> Negotiation<'a> {
         if !is_possible || !self.may_use_certificate || !stream.is_encrypted {
             return Ok(false);
         }
+
         let identity = payload::encode_initial(self.pair.local.as_bytes());
         let auth = Element::new("auth", ns::SASL).attr("mechanism", "EXTERNAL");
         stream.connection.write_element(&auth.text(identity));
@@ -197,11 +198,11 @@ impl<'a> Negotiation<'a> {
                 self.is_certificate_refused = true;
                 Ok(false)
             }
-            _ => Err(Failure::unreachable("it does not answer the login")),
+            _ => Err(Failure::unreachable("unexpected response to SASL authentication")),
         }
     }
 
-    /// XEP-0220 §2.1.
+    /// Sends a dialback key and waits for the result (XEP-0220 §2.1).
     async fn prove_by_dialback(&self, stream: &mut BegunStream) -> Result<(), Failure> {
         let Pair { local, remote } = self.pair;
         let domains = Domains {
@@ -210,13 +211,13 @@ impl<'a> Negotiation<'a> {
         };
         let (connection, answered) = (&mut *stream.connection, domains.clone().reversed());
         let Some(key) = self.server.dialback_key(remote, local, &stream.id).await else {
-            let reason = "dialback needs the key for secrets; copy secret.key from a server that has it";
+            let reason = "dialback requires the encryption key; copy secret.key from a node that has it";
             return Err(Failure::unreachable(reason));
         };
         connection.write_xml(&Dialback::Claim { domains, key }.to_xml());
         loop {
             let Frame::Element(element) = next_frame(connection).await? else {
-                return Err(Failure::unreachable("it does not answer dialback"));
+                return Err(Failure::unreachable("unexpected response to the dialback request"));
             };
             let outcome = match Dialback::parse(&element) {
                 Some(Dialback::ClaimAnswer { domains, outcome }) if domains == answered => outcome,
@@ -225,10 +226,11 @@ impl<'a> Negotiation<'a> {
             return match outcome {
                 Outcome::Valid => Ok(()),
                 Outcome::Invalid => Err(Failure::unreachable(
-                    "it refused the key of dialback; does the DNS record of this domain point to this server?",
+                    "the remote server rejected the dialback key; check that your domain's DNS records point to \
+                     this server",
                 )),
                 Outcome::Error(error) => Err(Failure::unreachable(format!(
-                    "it could not check this server's domain: {}",
+                    "the remote server failed to verify this server's domain: {}",
                     error.condition.as_str()
                 ))),
             };
@@ -236,15 +238,16 @@ impl<'a> Negotiation<'a> {
     }
 }
 
-/// Size of the largest stanza that the other server takes, if it says so (XEP-0478 §3). A size that no server may have
-/// can only be for the time before authentication.
+/// Returns the remote server's advertised stanza size limit (XEP-0478 §3).
+///
+/// A value below the protocol minimum is ignored, because it can only apply before authentication.
 fn announced_bytes(features: &Element) -> Option<usize> {
     let limits = features.find("limits", ns::STREAM_LIMITS)?;
     let bytes = limits.find("max-bytes", ns::STREAM_LIMITS)?.own_text().trim().parse();
     bytes.ok().filter(|bytes| *bytes >= SAFE_BYTES)
 }
 
-/// Turns acknowledgements on, if the other server offers them (XEP-0198 §3).
+/// Enables acks if the remote server offers them (XEP-0198 §3), and returns whether that succeeded.
 async fn enable_acks(stream: &mut BegunStream) -> Result<bool, Failure> {
     if !is_offered(&stream.features, "sm", ns::STREAM_MANAGEMENT) {
         return Ok(false);
@@ -255,23 +258,23 @@ async fn enable_acks(stream: &mut BegunStream) -> Result<bool, Failure> {
     match next_frame(&mut *stream.connection).await? {
         Frame::Element(element) => Ok(element.is("enabled", ns::STREAM_MANAGEMENT)),
         _ => Err(Failure::unreachable(
-            "it does not answer the request for acknowledgements",
+            "unexpected response to the stream management request",
         )),
     }
 }
 
-/// Returns the next frame. The end of the stream is a failure.
+/// Reads the next frame, treating a stream error or close as a failure.
 pub(crate) async fn next_frame(connection: &mut dyn Connection) -> Result<Frame, Failure> {
     match connection.next_frame().await {
         Ok(Frame::Element(element)) if element.is("error", ns::STREAM) => {
             Err(Failure::refused(&StreamError::parse(&element)))
         }
-        Ok(Frame::Close) => Err(Failure::unreachable("it closed the stream")),
+        Ok(Frame::Close) => Err(Failure::unreachable("the remote server closed the stream")),
         Ok(frame) => Ok(frame),
-        Err(ConnectionError::Lost(error)) => Err(Failure::unreachable(format!("the connection ended: {error}"))),
+        Err(ConnectionError::Lost(error)) => Err(Failure::unreachable(format!("connection lost: {error}"))),
         Err(ConnectionError::Stream(error)) => {
             let text = error.text.unwrap_or_default();
-            Err(Failure::unreachable(format!("it violates the protocol: {text}")))
+            Err(Failure::unreachable(format!("protocol violation by the remote server: {text}")))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An open outgoing stream: sends the stanzas of its link.
+//! An established outgoing stream, which sends the stanzas queued on its link.
 
 use std::{
     future::poll_fn,
@@ -25,64 +25,62 @@ use crate::{
     links::{Link, Waiting},
 };
 
-/// Interval of the check for timeouts.
+/// Interval between timeout checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for the other server to read what was sent, and to acknowledge it.
+/// Time allowed for the remote server to read and ack what was sent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number and size of stanzas without an acknowledgement.
+/// Limits on the number and total size of unacked stanzas.
 const UNACKED_MAX: usize = 1000;
 const UNACKED_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of XML for one byte of [`Stanza::size`]: `&apos;` in an attribute.
+/// Worst-case serialized bytes per byte of [`Stanza::size`], reached by `&apos;` in an attribute.
 const ESCAPED_BYTES_MAX: usize = 6;
 
-/// A stream on which the other server accepts stanzas.
+/// An authenticated stream to a remote server.
 pub(super) struct OutgoingStream {
     connection: Box<dyn Connection>,
     proof: Proof,
     is_encrypted: bool,
-    /// Size of the largest stanza that the other server takes, if it has announced one.
+    /// The remote server's stanza size limit, if it advertised one.
     announced_bytes: Option<usize>,
-    /// Sent stanzas, if the other server acknowledges them.
+    /// Unacked stanzas, or `None` if acks are not enabled.
     outbox: Option<Outbox<Sent>>,
     finished: Finished,
-    /// Records the steps of messages, while the stream is served.
+    /// Used for delivery traces. Set while the stream is being served.
     router: Option<Arc<Router>>,
-    /// Whether some of them would be repeated after a break. They are acknowledged at once, so that few arrive twice.
+    /// Whether any unacked stanza would be resent after a failure. If so, acks are requested eagerly to minimize
+    /// duplicates.
     needs_ack: bool,
-    /// Time at which the other server last acknowledged a stanza, or had nothing to acknowledge. Without
-    /// acknowledgements: at which it last read something, or had nothing to read.
+    /// When the remote server last acked a stanza or had none outstanding. Without acks, reading our output counts as
+    /// progress instead.
     progress_at: Instant,
-    /// Time of the last stanza.
+    /// When the last stanza was written.
     used_at: Instant,
 }
 
-/// Phase of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// It sends stanzas.
+    /// Sending stanzas normally.
     Open,
-    /// The server stops: it sends the stanzas that wait.
+    /// Flushing the queue during shutdown.
     Draining,
-    /// It sends no more stanzas, and waits for acknowledgements.
+    /// No longer sending, and waiting for outstanding acks.
     Ending,
 }
 
-/// Event of a stream.
-#[allow(clippy::large_enum_variant, reason = "no event is stored")]
+#[allow(clippy::large_enum_variant, reason = "events are never stored")]
 enum Event {
     Frame(Frame),
-    /// This stanza was not written.
+    /// A stanza exceeded the remote server's limits and was not written.
     TooLarge(Waiting),
-    /// The server stops, and all stanzas are written.
+    /// The queue has been flushed for shutdown.
     Drained,
 }
 
-/// Way in which a stream ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// The other server still reads what was written.
+    /// The stream closed cleanly, so the remote server will still read what was written.
     Closed,
-    /// The other server has sent this stream error.
+    /// The remote server sent this stream error.
     Refused(StreamCondition),
     Lost,
 }
@@ -118,10 +116,10 @@ impl OutgoingStream {
         self.is_encrypted
     }
 
-    /// Sends stanzas until the stream ends. Returns those that the other server has not confirmed.
+    /// Sends stanzas until the stream ends, and returns those whose delivery is unconfirmed.
     pub(super) async fn serve(mut self, server: &Arc<Server>, link: &Link, closing: &CancellationToken) -> Unconfirmed {
         let idle = Duration::from_secs(server.settings.load().idle_secs);
-        // Servers that announce nothing usually have the same limit as this one.
+        // Servers that advertise no limit usually have the same one as we do.
         let bytes_max = self.announced_bytes.unwrap_or(server.settings.load().stanza_bytes);
         let mut checks = interval(CHECK_INTERVAL);
         self.router = Some(server.router.clone());
@@ -137,7 +135,7 @@ impl OutgoingStream {
                             break end;
                         }
                         if phase == Phase::Ending {
-                            // The last acknowledgement may have been too early for all stanzas.
+                            // The last ack may not have covered every stanza.
                             self.request_ack();
                         }
                     }
@@ -157,15 +155,16 @@ impl OutgoingStream {
                 () = server.stopping.cancelled(), if phase == Phase::Open => phase = Phase::Draining,
             }
         };
+
         if let End::Refused(condition) = end {
             tracing::info!(
                 target: "s2s", local = link.pair.local, remote = link.pair.remote, condition = condition.as_str(),
-                "another server has ended a stream with an error"
+                "remote server closed the stream with an error"
             );
         }
         let unconfirmed = self.take_unconfirmed(end);
         let is_sent_again = !unconfirmed.not_sent.is_empty();
-        // Closing would flush stanzas that are sent again.
+        // A graceful close would flush stanzas that are about to be resent, duplicating them.
         if end != End::Lost && !is_sent_again {
             self.connection.close().await;
         }
@@ -177,16 +176,16 @@ impl OutgoingStream {
             End::Closed => 0,
             End::Refused(_) | End::Lost => self.connection.unsent_bytes(),
         };
-        // RFC 6120 §13.12.
+        // RFC 6120 §13.12: an oversized stanza is reported as `policy-violation`.
         let may_be_size = end == End::Refused(StreamCondition::PolicyViolation);
         self.finished.release(unsent_bytes, may_be_size);
         let stanzas = match &mut self.outbox {
             Some(outbox) => outbox.take(),
             None => std::mem::take(&mut self.finished).stanzas,
         };
-        let too_large = find_too_large(&stanzas, self.outbox.is_some()).filter(|_| may_be_size);
+        let too_large = if may_be_size { find_too_large(&stanzas, self.outbox.is_some()) } else { None };
         let mut unconfirmed = Unconfirmed::new(stanzas, too_large, unsent_bytes);
-        // After any other error, the server has read the stanzas up to the one that it did not like.
+        // Any other error means that the remote server processed everything up to the offending stanza.
         let is_break = matches!(
             end,
             End::Lost
@@ -199,13 +198,14 @@ impl OutgoingStream {
         unconfirmed
     }
 
-    /// Begins to end the stream: only acknowledgements are awaited.
+    /// Stops sending and requests an ack for any outstanding stanzas.
     fn end(&mut self) -> Phase {
         self.request_ack();
         Phase::Ending
     }
 
-    /// Returns the next event. Meanwhile it writes stanzas of up to `bytes_max`, as fast as the other server reads them.
+    /// Polls for the next event while writing queued stanzas of up to `bytes_max` as fast as the remote server reads
+    /// them.
     fn poll_event(
         &mut self,
         cx: &mut Context<'_>,
@@ -246,13 +246,14 @@ impl OutgoingStream {
     }
 
     fn write(&mut self, waiting: Waiting) {
-        // If this stanza ends the stream, the earlier ones are acknowledged by then.
+        // Request an ack before a large stanza, so that the earlier ones are confirmed even if it kills the stream.
         if let Some(outbox) = &mut self.outbox
             && !outbox.is_empty()
             && is_larger(&waiting.stanza, SAFE_BYTES)
         {
             outbox.request_ack(&mut *self.connection);
         }
+
         let unsent_bytes = self.connection.unsent_bytes();
         self.connection.write_stanza(&waiting.stanza);
         if let Some(router) = &self.router {
@@ -262,6 +263,7 @@ impl OutgoingStream {
             };
             router.tracer().trace_outgoing(&waiting.stanza, step);
         }
+
         self.needs_ack |= waiting.can_repeat();
         self.used_at = Instant::now();
         let sent = Sent {
@@ -282,7 +284,7 @@ impl OutgoingStream {
         }
     }
 
-    /// Handles a frame of the other server. Returns the end of the stream, if it ends.
+    /// Handles a frame from the remote server. Returns the close reason if the frame ends the stream.
     fn receive(&mut self, frame: Frame) -> Option<End> {
         match frame {
             Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => {
@@ -291,13 +293,13 @@ impl OutgoingStream {
             Frame::Element(element) if element.is("error", ns::STREAM) => {
                 Some(End::Refused(StreamError::parse(&element).condition))
             }
-            // The other server has a stream of its own for everything else.
+            // Anything else belongs on the remote server's own outgoing stream.
             Frame::Element(_) | Frame::Stanza(_) | Frame::Malformed(_) => None,
             Frame::Open(_) | Frame::Close => Some(End::Closed),
         }
     }
 
-    /// Returns false if the number is wrong.
+    /// Processes an `<a/>`. Returns `false` if its count is invalid.
     fn acknowledge(&mut self, ack: &Element) -> bool {
         let Some(outbox) = &mut self.outbox else { return true };
         let Ok(acknowledged) = outbox.receive_ack(ack) else {
@@ -310,7 +312,8 @@ impl OutgoingStream {
                     .trace_outgoing(&sent.waiting.stanza, Step::AcknowledgedByServer);
             }
             self.finished.push(sent);
-            // An acknowledgement of nothing is no progress: the stanzas would stay in memory.
+            // Only acks that cover new stanzas count as progress. Otherwise, empty acks could pin stanzas in memory
+            // forever.
             self.progress_at = Instant::now();
         }
         outbox.shrink();
@@ -321,7 +324,7 @@ impl OutgoingStream {
         self.outbox.as_ref().is_none_or(Outbox::is_empty)
     }
 
-    /// Requests an acknowledgement, if there are stanzas without one and none was requested yet.
+    /// Requests an ack if there are unacked stanzas and no request is outstanding.
     fn request_ack(&mut self) {
         if let Some(outbox) = &mut self.outbox
             && outbox.needs_request()
@@ -330,7 +333,7 @@ impl OutgoingStream {
         }
     }
 
-    /// Requests an acknowledgement if one is due. Returns whether the other server neither reads nor acknowledges.
+    /// Requests an ack if one is due, and returns whether the remote server has stopped making progress.
     fn is_stuck(&mut self) -> bool {
         self.request_ack();
         let has_read = self.connection.take_bytes_written() > 0 || self.connection.unsent_bytes() == 0;
@@ -341,7 +344,7 @@ impl OutgoingStream {
     }
 }
 
-/// Whether the XML of a stanza has more bytes. Short stanzas are not written out for that.
+/// Returns whether the serialized stanza exceeds `bytes`, skipping serialization if it is clearly small enough.
 fn is_larger(stanza: &Stanza, bytes: usize) -> bool {
     stanza.size() * ESCAPED_BYTES_MAX > bytes && stanza.to_xml().len() > bytes
 }
@@ -390,9 +393,9 @@ mod tests {
         assert_eq!(stream.receive(ack(1)), None);
         advance(ANSWER_TIMEOUT / 2).await;
         assert_eq!(stream.receive(ack(1)), None);
-        assert!(!stream.is_stuck(), "one stanza was acknowledged in time");
+        assert!(!stream.is_stuck(), "first stanza was acked in time");
         advance(ANSWER_TIMEOUT / 2).await;
-        assert!(stream.is_stuck(), "the other one was not");
+        assert!(stream.is_stuck(), "second stanza was never acked");
     }
 
     #[tokio::test(start_paused = true)]
@@ -426,7 +429,7 @@ mod tests {
             advance(REFUSAL_TIME).await;
             run(&mut stream).await;
             assert!(link.queue.is_empty() && stream.is_acknowledged());
-            assert!(push().is_err(), "the stanza is in the output");
+            assert!(push().is_err(), "stanza is still in the output buffer");
 
             let read = async { while timeout(CHECK_INTERVAL, peer.next_frame()).await.is_ok() {} };
             tokio::join!(run(&mut stream), read);
@@ -451,7 +454,7 @@ mod tests {
             assert!(timeout(CHECK_INTERVAL, event).await.is_err());
             let unconfirmed = stream.take_unconfirmed(End::Lost);
             let ids = |list: &[Waiting]| String::from_iter(list.iter().filter_map(|it| it.stanza.id.as_deref()));
-            // The first one is with the peer.
+            // The first stanza has already reached the remote end.
             assert_eq!(ids(&unconfirmed.in_doubt), if has_acks { "ab" } else { "b" });
             assert_eq!(ids(&unconfirmed.not_sent), "cd");
         }

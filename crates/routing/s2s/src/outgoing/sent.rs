@@ -1,8 +1,10 @@
-//! Stanzas that were written to a stream, and what becomes of them when it breaks.
+//! Tracks written stanzas and decides what to do with them when a stream fails.
 //!
-//! A stanza is sent again only if the other server surely has not got it. Streams are read in order. So that is true of
-//! everything after a stanza that was too large, and of everything that has not left this process. The exception
-//! are stanzas of chat rooms, whose recipients would not learn that they have missed something.
+//! A stanza is resent only if the remote server cannot have processed it. Because streams are read in order, that holds
+//! for everything after an oversized stanza, and for everything that never left this process.
+//!
+//! Room stanzas are the exception. They are resent even when in doubt, because occupants would otherwise never learn
+//! that they had missed something.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -12,19 +14,19 @@ use tokio::time::Instant;
 
 use crate::links::Waiting;
 
-/// Size of stanzas that every server takes, in bytes (RFC 6120 §13.12).
+/// Stanza size that every server must accept (RFC 6120 §13.12).
 pub(super) const SAFE_BYTES: usize = 10_000;
-/// Time in which a server without acknowledgements may still refuse a large stanza.
+/// Time during which a server that does not send acks might still reject a large stanza.
 pub(super) const REFUSAL_TIME: Duration = Duration::from_secs(15);
-/// Maximum size of the stanzas that are kept after such a stanza, in bytes.
+/// Maximum total size of the stanzas retained after a large stanza that might be rejected.
 const KEPT_BYTES_MAX: usize = 512 << 10;
-/// Bytes in the output that may belong to no stanza: requests for acknowledgements, and TLS.
+/// Allowance for non-stanza data in the output buffer, such as ack requests and TLS framing.
 const OVERHEAD_BYTES: usize = 256;
 
-/// A written stanza.
+/// A stanza that has been written to the stream.
 pub(super) struct Sent {
     pub(super) waiting: Waiting,
-    /// Size of its XML.
+    /// Serialized size.
     pub(super) bytes: usize,
     pub(super) at: Instant,
 }
@@ -35,7 +37,7 @@ impl AsRef<Stanza> for Sent {
     }
 }
 
-/// Stanzas that need no acknowledgement, or have it, but still count for their parties.
+/// Written stanzas that are not awaiting an ack but still count toward their parties' quotas.
 #[derive(Default)]
 pub(super) struct Finished {
     /// Oldest first.
@@ -49,8 +51,9 @@ impl Finished {
         self.stanzas.push_back(sent);
     }
 
-    /// Drops the oldest stanzas. Keeps those whose XML is in the output. With `may_be_refused`, it also keeps everything
-    /// since a large stanza that was written a moment ago.
+    /// Releases stanzas that have left the output buffer, oldest first.
+    ///
+    /// If the remote server might still reject a recent large stanza, that stanza and everything after it are retained.
     pub(super) fn release(&mut self, unsent_bytes: usize, may_be_refused: bool) {
         while let Some(oldest) = self.stanzas.front() {
             let later = self.bytes - oldest.bytes;
@@ -65,20 +68,21 @@ impl Finished {
     }
 }
 
-/// Stanzas of a stream that has ended, which the other server has not confirmed. Each list has the oldest first.
+/// The stanzas left unconfirmed when a stream ended. Each list is ordered oldest first.
 #[derive(Default)]
 pub(super) struct Unconfirmed {
-    /// These may or may not have arrived.
+    /// Stanzas that may or may not have arrived.
     pub(super) in_doubt: Vec<Waiting>,
-    /// The other server has ended the stream because of this one.
+    /// The oversized stanza that caused the remote server to close the stream.
     pub(super) too_large: Option<Waiting>,
-    /// These have not arrived.
+    /// Stanzas that definitely did not arrive.
     pub(super) not_sent: Vec<Waiting>,
 }
 
 impl Unconfirmed {
-    /// Divides the stanzas of a stream that has broken. The first one is never sent again, so no loop is endless.
-    /// `too_large`: see [`find_too_large`].
+    /// Classifies the stanzas of a failed stream. `too_large` is the result of [`find_too_large`].
+    ///
+    /// The first stanza is never classified as unsent, which rules out an endless resend loop.
     pub(super) fn new(stanzas: VecDeque<Sent>, too_large: Option<usize>, unsent_bytes: usize) -> Self {
         let mut bytes = OVERHEAD_BYTES;
         let in_output = stanzas.iter().skip(1).rev().take_while(|sent| {
@@ -95,22 +99,22 @@ impl Unconfirmed {
         }
     }
 
-    /// Counts the stanzas in doubt as not sent, as far as they [can be repeated](Waiting::can_repeat).
+    /// Moves in-doubt stanzas that [can be resent](Waiting::can_repeat) to the front of `not_sent`.
     pub(super) fn repeat_doubtful(&mut self) {
         let repeated = self.in_doubt.extract_if(.., |waiting| waiting.can_repeat());
         self.not_sent.splice(..0, repeated.map(Waiting::repeated));
     }
 }
 
-/// Position of a stanza that the other server has not taken, if it has ended the stream because of a size.
+/// Returns the index of a stanza that must have been rejected, assuming that a size limit closed the stream.
 ///
-/// If any stanza was too large, the largest one was. With acknowledgements more is known, because one is requested before
-/// each large stanza: the server has not got beyond a large stanza that comes first.
+/// If any stanza was too large, then the largest one was. Acks narrow this down: one is requested before every large
+/// stanza, so if the oldest unacked stanza is large, the remote server never got past it.
 pub(super) fn find_too_large(stanzas: &VecDeque<Sent>, has_acks: bool) -> Option<usize> {
     let large = stanzas.iter().enumerate().filter(|(_, sent)| sent.bytes > SAFE_BYTES);
     match large.clone().next()? {
         (0, _) if has_acks => Some(0),
-        // Of equal ones, this returns the first.
+        // Reversing makes `max_by_key` return the earliest of equally large stanzas.
         _ => large.rev().max_by_key(|(_, sent)| sent.bytes).map(|(at, _)| at),
     }
 }

@@ -1,4 +1,4 @@
-//! One address or domain cannot use up what all other servers need.
+//! A single IP address or domain cannot exhaust the resources that other remote servers need.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,8 @@ use crate::{
 
 const ROME: &str = "rome.example";
 
-/// A server that knows `rome.example`, and waits long for the subdomains `n0` to `n249` of another domain.
+/// Starts a server for which `rome.example` is reachable, while the subdomains `n0` to `n249` of `domain` never
+/// respond.
 async fn server_with_silent(domain: &str) -> (TestServer, TcpListener) {
     let settings = Settings {
         timeout_secs: 300,
@@ -37,7 +38,7 @@ fn add_subdomains(server: &TestServer, domain: &str, address: SocketAddr) {
     server.change(|settings| settings.routes.extend(routes));
 }
 
-/// Opens a stream from an address, and claims domains.
+/// Opens a stream from `source` and sends a dialback request for each domain.
 async fn claim(server: &TestServer, source: [u8; 4], domains: impl IntoIterator<Item = String>) -> Peer {
     let mut peer = Peer::connect_from(source, server.address).await;
     peer.open(ROME, "localhost").await;
@@ -48,7 +49,7 @@ async fn claim(server: &TestServer, source: [u8; 4], domains: impl IntoIterator<
     peer
 }
 
-/// Claims a domain. Returns the stream, and `valid` or the condition of the error.
+/// Attempts dialback for `domain`. Returns the stream and either `valid` or the error condition.
 async fn prove(server: &TestServer, source: [u8; 4], domain: &str) -> (Peer, String) {
     let mut peer = claim(server, source, [domain.to_owned()]).await;
     let answer = peer.element().await;
@@ -69,7 +70,7 @@ async fn accept(listener: &TcpListener, count: usize) -> Vec<TcpStream> {
 async fn claims_for_silent_servers_cause_few_connections_and_do_not_delay_an_honest_server() {
     let (server, silent) = server_with_silent("spam.example").await;
     let (mut streams, mut sockets) = (Vec::new(), Vec::new());
-    // Four checks for each stream, and eight for the address.
+    // The limits are four verifications per stream and eight per IP address.
     for new_checks in [4, 4, 0, 0, 0, 0] {
         let domains = (0..100).map(|number| format!("n{number}.spam.example"));
         streams.push(claim(&server, [127, 0, 1, 1], domains).await);
@@ -105,7 +106,7 @@ async fn a_claim_for_a_closed_port_takes_as_long_as_one_for_a_filtered_port() {
     };
     let server = one_server(&settings).await;
     let started_at = Instant::now();
-    // The stream itself may end first.
+    // The stream may time out before the dialback result is sent.
     let mut peer = claim(&server, [127, 0, 1, 1], [ROME.to_owned()]).await;
     assert_ne!(peer.element().await.get("type"), Some("valid"));
     assert!(started_at.elapsed() >= Duration::from_secs(2));

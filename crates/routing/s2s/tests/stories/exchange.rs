@@ -1,4 +1,4 @@
-//! What people on two servers do with each other.
+//! Stanza exchange between users on two federated servers.
 
 use protocol::{Condition, Stanza, StanzaError};
 use s2s::{Direction, Proof, Settings};
@@ -9,7 +9,7 @@ use crate::test_server::{TestServer, two_servers};
 const JULIET: &str = "juliet@localhost/balcony";
 const ROMEO: &str = "romeo@example.net/orchard";
 
-/// Two servers, each with a client.
+/// Starts two servers with one client each.
 async fn two_people(settings: &Settings, has_trust: bool) -> ([TestServer; 2], Client, Client) {
     let servers = two_servers(settings, has_trust).await;
     let juliet = servers[0].harness.online(JULIET).await;
@@ -17,7 +17,7 @@ async fn two_people(settings: &Settings, has_trust: bool) -> ([TestServer; 2], C
     (servers, juliet, romeo)
 }
 
-/// Settings for servers without a certificate that anybody trusts.
+/// Returns settings that accept untrusted certificates.
 fn without_certificates() -> Settings {
     Settings {
         needs_certificates: false,
@@ -25,7 +25,7 @@ fn without_certificates() -> Settings {
     }
 }
 
-/// Proofs of the streams of a server, in both directions.
+/// Returns the direction and authentication method for each of a server's streams.
 async fn proofs(server: &TestServer) -> Vec<(Direction, Option<Proof>)> {
     let found = server.server.connections().await;
     assert!(found.unreachable_nodes.is_empty());
@@ -37,7 +37,7 @@ fn condition(stanza: &Stanza) -> Option<Condition> {
     StanzaError::of(stanza).map(|error| error.condition)
 }
 
-/// Romeo and Juliet send each other a message.
+/// Exchanges one message in each direction.
 async fn talk(juliet: &mut Client, romeo: &mut Client) {
     juliet
         .sends("<message to='romeo@example.net' type='chat' id='a'><body>Art thou not Romeo?</body></message>")
@@ -111,7 +111,7 @@ async fn without_a_valid_certificate_messages_return_and_nothing_arrives() {
 #[tokio::test]
 async fn messages_arrive_in_their_order() {
     let (_servers, mut juliet, mut romeo) = two_people(&Settings::default(), true).await;
-    // A stranger could not have so many messages waiting.
+    // Start a conversation first, since a stranger could not queue this many messages.
     talk(&mut juliet, &mut romeo).await;
     for number in 0..200 {
         let message = format!("<message to='romeo@example.net' type='chat'><body>{number}</body></message>");
@@ -177,7 +177,7 @@ async fn a_blocked_domain_is_refused_in_both_directions_also_on_open_streams() {
     let answer = juliet.next_stanza().unwrap();
     assert_eq!(condition(&answer), Some(Condition::NotAllowed), "{}", answer.to_xml());
 
-    // The open stream ends with an error. After that, no new one is accepted.
+    // The first message closes the existing stream with an error, and the second fails to open a new one.
     for _ in 0..2 {
         romeo
             .sends("<message to='juliet@localhost' type='chat'><body>Neither, fair saint.</body></message>")
@@ -214,7 +214,7 @@ async fn both_servers_trace_a_message_and_the_error_for_it() {
     juliet.waits().await;
     let ways = async |server: &TestServer| testkit::traces::ways(&server.harness.router, JULIET, "example.net").await;
     assert_eq!(ways(&servers[1]).await, ["from-server refused[service-unavailable]"]);
-    // The stream waits for its acknowledgements before it ends.
+    // Stopping waits for outstanding acks.
     servers[0].server.stop(std::time::Duration::from_secs(20)).await;
     let way = ways(&servers[0]).await.concat();
     assert!(way.contains("queued-for-server sent-to-server"), "{way}");

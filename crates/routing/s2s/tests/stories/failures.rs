@@ -1,4 +1,4 @@
-//! Servers that cannot be reached, or do not behave: the senders learn it.
+//! Senders are notified when a remote server is unreachable or misbehaves.
 
 use protocol::{Condition, Jid, StanzaError, stream::Frame};
 use s2s::{NoAnswer, Settings};
@@ -12,7 +12,7 @@ use crate::{
 
 const MESSAGE: &str = "<message to='romeo@rome.example' type='chat' id='a'><body>Art thou not Romeo?</body></message>";
 
-/// A server that finds `rome.example` at the listener, and Juliet.
+/// Starts a server that routes `rome.example` to the returned listener, and logs Juliet in.
 async fn juliet(settings: &Settings) -> (TestServer, Client, TcpListener) {
     let server = one_server(settings).await;
     let (listener, address) = listener().await;
@@ -21,12 +21,12 @@ async fn juliet(settings: &Settings) -> (TestServer, Client, TcpListener) {
     (server, juliet, listener)
 }
 
-/// Waits until the message returns, and returns its error.
+/// Waits for the message to bounce and returns the error condition.
 async fn error_for(juliet: &mut Client) -> Condition {
     juliet.waits().await;
     let answer = juliet.next_stanza().unwrap();
     assert_eq!(answer.id.as_deref(), Some("a"));
-    let error = StanzaError::of(&answer).unwrap_or_else(|| panic!("no error: {}", answer.to_xml()));
+    let error = StanzaError::of(&answer).unwrap_or_else(|| panic!("expected an error: {}", answer.to_xml()));
     error.condition
 }
 
@@ -65,7 +65,7 @@ async fn messages_return_within_the_time_limit_if_the_other_server_says_nothing(
     let (_server, mut juliet, _listener) = juliet(&settings).await;
     juliet.sends(MESSAGE).await;
     assert_eq!(error_for(&mut juliet).await, Condition::RemoteServerTimeout);
-    // Nobody waits for the same server again.
+    // The failure is cached, so the next message bounces immediately.
     juliet.sends(MESSAGE).await;
     let answer = juliet.next_stanza().unwrap();
     assert!(StanzaError::of(&answer).is_some(), "{}", answer.to_xml());
@@ -110,7 +110,7 @@ async fn a_test_says_in_which_direction_there_is_no_connection() {
     juliet.receives_nothing();
 }
 
-/// The other server ends the stream in the middle.
+/// The remote server closes the stream after acking only some of the messages.
 #[tokio::test]
 async fn each_message_is_confirmed_or_returns_in_order() {
     let (_server, mut juliet, listener) = juliet(&plain()).await;
@@ -122,7 +122,7 @@ async fn each_message_is_confirmed_or_returns_in_order() {
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
     let mut count = 0;
     while count < 20 {
-        // There are requests for acknowledgements among the stanzas.
+        // Ack requests are interleaved with the stanzas.
         count += usize::from(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
     }
     peer.send("<a xmlns='urn:xmpp:sm:3' h='5'/></stream:stream>").await;
@@ -150,7 +150,7 @@ async fn waiting_messages_return_when_their_domain_is_blocked() {
     drop(peer);
     assert_eq!(error_for(&mut juliet).await, Condition::NotAllowed);
 
-    // The other server has not failed, so there is no pause once the domain is allowed again.
+    // The remote server was not at fault, so there is no retry delay once the domain is unblocked.
     server.block(&[]);
     juliet.sends(MESSAGE).await;
     Peer::accept(&listener).await;

@@ -1,4 +1,4 @@
-//! Guests stay on this server.
+//! Guests cannot federate by default.
 
 use protocol::{Condition, StanzaError};
 use s2s::Settings;
@@ -10,7 +10,7 @@ use crate::{
 };
 
 const GUEST: &str = "0123456789abcdef0123456789abcdef@localhost";
-/// An account whose name looks like that of a guest.
+/// A regular account whose username looks like a guest's.
 const ACCOUNT: &str = "ffffffffffffffffffffffffffffffff@localhost";
 
 #[tokio::test]
@@ -45,7 +45,7 @@ async fn guests_write_to_no_other_server_unless_that_is_allowed() {
         guest.leaves().await;
         assert_eq!(waiting() > 0, allows_guests);
 
-        // A room passes an invitation on after its sender has left.
+        // Simulate a room forwarding an invitation after its sender has logged out.
         server.harness.account(ACCOUNT).await;
         for (user, is_sent) in [(GUEST, allows_guests), (ACCOUNT, true)] {
             let (cx, before) = (server.harness.router.context().on_behalf_of(&jid(user)), waiting());

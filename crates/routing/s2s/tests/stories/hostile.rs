@@ -1,4 +1,4 @@
-//! What others may try on a stream to this server.
+//! Attacks and protocol violations by remote servers.
 
 use protocol::{StreamCondition, ns, stream::Frame};
 use s2s::Settings;
@@ -13,7 +13,7 @@ use crate::{
 const ROME: &str = "rome.example";
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 
-/// Settings without encryption, so that the test sees every byte.
+/// Returns settings with optional TLS, so that tests can speak raw XML.
 fn plain() -> Settings {
     Settings {
         is_tls_required: false,
@@ -22,7 +22,7 @@ fn plain() -> Settings {
     }
 }
 
-/// Proves a domain by dialback. The server has to find it at a server that confirms everything.
+/// Authenticates `domain` by dialback. The domain must be routed to a server that confirms every key.
 async fn prove(peer: &mut Peer, domain: &str, to: &str) {
     peer.send(&format!("<db:result from='{domain}' to='{to}'>key</db:result>"))
         .await;
@@ -86,7 +86,7 @@ async fn wrong_headers_get_the_error_that_says_why() {
     assert_eq!(client.stream_error().await, StreamCondition::InvalidNamespace);
 }
 
-/// Prefixes are free, and only namespaces count (RFC 6120 §4.8).
+/// Only namespaces are significant, not their prefixes (RFC 6120 §4.8).
 #[tokio::test]
 async fn each_way_to_write_headers_and_dialback_is_understood() {
     let server = server_that_knows_rome().await;
@@ -134,7 +134,7 @@ async fn nothing_is_accepted_without_a_proof() {
             StreamCondition::NotAuthorized,
         ),
         ("<enable xmlns='urn:xmpp:sm:3'/>", StreamCondition::NotAuthorized),
-        // Answers to requests that nobody has sent.
+        // Unsolicited dialback responses.
         (
             "<db:result from='rome.example' to='localhost' type='valid'/>",
             StreamCondition::NotAuthorized,
@@ -177,7 +177,7 @@ async fn without_encryption_only_starttls_is_offered_and_nothing_else_accepted()
 async fn a_domain_cannot_be_claimed_if_its_server_does_not_confirm_it() {
     let server = one_server(&plain()).await;
     server.block(&["blocked.example"]);
-    // This server has the domain itself, or blocks it, or finds no public address for it.
+    // A local domain, a blocked domain and one without a public IP address.
     for domain in ["localhost", "blocked.example", "10.0.0.7"] {
         let mut peer = Peer::connect(server.address).await;
         peer.open(ROME, "localhost").await;
@@ -223,7 +223,7 @@ async fn stanzas_between_servers_have_both_addresses_and_reach_only_domains_here
             "<message from='romeo@rome.example'/>",
             StreamCondition::ImproperAddressing,
         ),
-        // Nobody may use this server to reach others.
+        // The server must not act as a relay.
         (
             "<message from='romeo@rome.example' to='tybalt@verona.example'/>",
             StreamCondition::InvalidFrom,
@@ -253,7 +253,7 @@ async fn keys_that_this_server_has_not_made_are_not_confirmed() {
     }
 }
 
-/// A server at which one account may have few bytes waiting, and to which `rome.example` does not answer.
+/// Starts a server with a small per-account queue quota, for which `rome.example` never responds.
 async fn server_with_little_memory() -> (TestServer, TcpListener) {
     let settings = Settings {
         account_bytes: 100_000,
@@ -266,7 +266,7 @@ async fn server_with_little_memory() -> (TestServer, TcpListener) {
     (server, silent)
 }
 
-/// Publishes a long item to an open node of the client's account.
+/// Publishes a large item to an open PEP node on the client's account.
 async fn publish(client: &mut Client) {
     let text = "x".repeat(20_000);
     let options = format!(
@@ -282,7 +282,7 @@ async fn publish(client: &mut Client) {
     client.skips();
 }
 
-/// An owner's request that subscribes ten addresses at `rome.example`.
+/// Builds an owner request that subscribes ten fake JIDs at `rome.example`.
 fn invented_subscriptions() -> String {
     let entry = |number| format!("<subscription jid='invented{number}@{ROME}' subscription='subscribed'/>");
     format!(
@@ -291,13 +291,13 @@ fn invented_subscriptions() -> String {
     )
 }
 
-/// Number of stanzas that wait for `rome.example`.
+/// Returns the number of stanzas queued for `rome.example`.
 async fn waiting(server: &TestServer) -> usize {
     let connections = server.server.connections().await.connections;
     connections.iter().map(|connection| connection.waiting).sum()
 }
 
-/// Whether the account of the client has memory left for a long message.
+/// Returns whether the client's account has enough quota left to send a large message.
 async fn can_write(client: &mut Client) -> bool {
     let text = "x".repeat(20_000);
     client
@@ -377,6 +377,6 @@ async fn notifications_of_a_node_without_a_creator_are_limited_and_do_not_count_
         .await;
     juliet.skips();
     let added = waiting(&server).await - before;
-    assert!((1..5).contains(&added), "{added} of ten notifications wait");
+    assert!((1..5).contains(&added), "{added} of 10 notifications queued");
     assert!(can_write(&mut juliet).await);
 }

@@ -1,4 +1,4 @@
-//! Servers in this process that talk over loopback. Their clients are sessions that the test reads.
+//! Federation stories. Servers run in-process and connect over loopback, while clients are in-process sessions.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 // Connects from many addresses in 127.0.0.0/8, which only Linux routes by default.

@@ -1,4 +1,4 @@
-//! Stanzas of chat rooms wait for a server that cannot be reached, so that its users stay in the rooms.
+//! Room stanzas are queued while a remote server is unreachable, so that its users stay in their rooms.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{
 const ROOM: &str = "team@conference.localhost";
 const REMY: &str = "remy@far.example/a";
 
-/// A room with Ann and Remy. His server has got everything, and has closed its stream.
+/// Sets up a room with Ann and the remote user Remy, whose server has acked everything and closed the stream.
 async fn room(settings: &Settings) -> (TestServer, Client, TcpListener) {
     let rooms = RoomHarness::open().await;
     let mut ann = rooms.owner("ann@localhost/a", &format!("{ROOM}/ann")).await;
@@ -96,7 +96,8 @@ async fn a_message_of_a_room_that_a_broken_stream_has_not_confirmed_is_sent_agai
     receives(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
 }
 
-/// The room in an outage, with the message "first" in a queue that takes four. The attempt lasts until it is dropped.
+/// Puts the room's link into an outage, with the message "first" in a queue that holds four. The returned connection
+/// attempt hangs until it is dropped.
 async fn outage() -> (TestServer, Client, TcpListener, Peer) {
     let settings = Settings {
         queue: QueueLimits {
@@ -108,7 +109,7 @@ async fn outage() -> (TestServer, Client, TcpListener, Peer) {
     let (server, mut ann, listener) = room(&settings).await;
     writes(&mut ann, "first").await;
     fail_attempt(&listener).await;
-    // The second attempt shows that the first one has ended.
+    // Seeing the second attempt proves that the first failure has been processed.
     let attempt = Peer::accept(&listener).await;
     (server, ann, listener, attempt)
 }

@@ -1,4 +1,4 @@
-//! A copy of the database does not speak for the domain.
+//! A copy of the database is not enough to impersonate the domain.
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use crate::{
 
 const STORED: [u8; 32] = [1; 32];
 
-/// A router whose database has the secret of an earlier version.
+/// Returns a harness whose database still contains the dialback secret from an earlier release.
 async fn upgraded() -> Harness {
     let harness = Harness::open().await;
     let secrets = harness.router.storage().secrets();
@@ -24,7 +24,7 @@ async fn confirms(server: &TestServer, secret: &[u8]) -> bool {
     verify(server, secret).await == "valid"
 }
 
-/// The type of the answer about a key that is made with this secret.
+/// Asks the server to verify a key derived from `secret`, and returns the response type.
 async fn verify(server: &TestServer, secret: &[u8]) -> String {
     let mut peer = Peer::connect(server.address).await;
     peer.open("rome.example", "localhost").await;

@@ -1,4 +1,4 @@
-//! XEP-0478: a stanza that is too large for another server harms nobody but its sender.
+//! A stanza that exceeds a remote server's size limit (XEP-0478) affects only its sender.
 
 use protocol::{Condition, Kind, Stanza, StanzaError, stream::Frame};
 use testkit::test_router::Client;
@@ -90,7 +90,7 @@ async fn stanzas_behind_one_that_breaks_the_stream_are_sent_again() {
             assert_eq!(peer.element().await.name, "r");
             peer.send("<a xmlns='urn:xmpp:sm:3' h='1'/>").await;
         }
-        // These are in the network when the other server gives up.
+        // These are already in flight when the remote server aborts the stream.
         receives(&mut peer, &["large", "a", "b"]).await;
         peer.send("<stream:error><policy-violation xmlns='urn:ietf:params:xml:ns:xmpp-streams'/></stream:error>")
             .await;

@@ -1,4 +1,4 @@
-//! The rates at which a domain may write to people who do not know the sender.
+//! Rate limits on stanzas from remote strangers.
 
 use std::sync::{
     Arc,
@@ -9,7 +9,7 @@ use protocol::StanzaError;
 use router::{Context, Flow, Service, async_trait};
 use testkit::test_router::Harness;
 
-/// Stands for all other servers, and counts the errors about these rates.
+/// A stand-in for all remote servers that counts rate limit errors.
 #[derive(Default)]
 struct Refusals(AtomicUsize);
 
@@ -32,7 +32,7 @@ impl Story {
         Self(harness, refusals)
     }
 
-    /// Number of refused stanzas. `#` in the XML stands for the number of each.
+    /// Delivers `count` stanzas, replacing `#` in `xml` with each one's index, and returns how many were rejected.
     async fn refused(&self, count: usize, xml: &str) -> usize {
         for number in 0..count {
             self.0.arrives(&xml.replace('#', &number.to_string())).await;

@@ -1,4 +1,4 @@
-//! A server with one domain.
+//! A single-domain federating server for tests.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -17,21 +17,21 @@ use transport::{
     Listener, ListenerSettings, TlsClient, TlsServer, TlsSettings, TrustAnchors,
 };
 
-/// Secret of dialback keys.
+/// The dialback secret.
 pub(crate) const SECRET: [u8; 32] = [7; 32];
 
 pub(crate) struct TestServer {
-    /// Whether the secret of dialback keys can be read.
+    /// Controls whether the dialback secret is available.
     pub(crate) has_secret: Arc<AtomicBool>,
     /// The router with its clients.
     pub(crate) harness: Harness,
     pub(crate) server: Arc<Server>,
     pub(crate) settings: LiveSettings,
-    /// Address for other servers.
+    /// Socket address of the s2s listener.
     pub(crate) address: SocketAddr,
 }
 
-/// Settings without encryption, so that a test can play the other server.
+/// Returns settings with optional TLS, so that a test can act as the remote server.
 pub(crate) fn plain() -> Settings {
     Settings {
         is_tls_required: false,
@@ -41,8 +41,8 @@ pub(crate) fn plain() -> Settings {
     }
 }
 
-/// Starts one server for `localhost` and one for `example.net`. They know each other's address, and trust each other's
-/// certificate if `has_trust` is set.
+/// Starts servers for `localhost` and `example.net` with routes to each other. They trust each other's certificates if
+/// `has_trust` is set.
 pub(crate) async fn two_servers(settings: &Settings, has_trust: bool) -> [TestServer; 2] {
     let files = tempfile::tempdir().unwrap();
     let folder = CertificateFolder::new(files.path());
@@ -65,7 +65,7 @@ pub(crate) async fn one_server(settings: &Settings) -> TestServer {
     one_server_on(Harness::open().await, settings).await
 }
 
-/// The same, for a router that the test has prepared.
+/// Like `one_server`, but uses an existing harness.
 pub(crate) async fn one_server_on(harness: Harness, settings: &Settings) -> TestServer {
     let files = tempfile::tempdir().unwrap();
     let pair = CertificateFolder::new(files.path()).ensure(DOMAINS[0]).unwrap();
@@ -73,7 +73,7 @@ pub(crate) async fn one_server_on(harness: Harness, settings: &Settings) -> Test
 }
 
 impl TestServer {
-    /// Puts these domains, and no others, on the block list.
+    /// Replaces the blocklist with `domains`.
     pub(crate) fn block(&self, domains: &[&str]) {
         let domains = domains.iter().map(ToString::to_string);
         self.harness.router.blocklist().set_configured(domains.collect());
@@ -122,7 +122,7 @@ impl TestServer {
         }
     }
 
-    /// Has the server find a domain at this address.
+    /// Adds a static route for `domain`.
     pub(crate) fn add_route(&self, domain: &str, address: SocketAddr) {
         self.change(|settings| {
             settings.routes.push(Route {

@@ -1,4 +1,4 @@
-//! Checks of stream headers.
+//! Stream header validation.
 
 use protocol::stream::StreamHeader;
 use stream::header::check_version;

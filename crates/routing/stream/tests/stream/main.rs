@@ -1,4 +1,4 @@
-//! Tests of this crate.
+//! Integration tests for framing, timers, acks and queues.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod header;

@@ -1,4 +1,4 @@
-//! RFC 7395 framing: what arrives as messages, and what is sent.
+//! RFC 7395 framing in both directions.
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
@@ -8,10 +8,10 @@ use protocol::{
 };
 use stream::{Connection, ConnectionError, MemoryTransport, MessageConnection, MessageTransport, memory_pair};
 
-/// Bytes that the transport holds in each direction.
+/// Transport buffer size per direction, in bytes.
 const CAPACITY: usize = 1000;
 
-/// A connection, and the client's end of its transport.
+/// Returns a connection and the client's end of its transport.
 fn connection() -> (Box<dyn Connection>, MemoryTransport) {
     let (server, client) = memory_pair(CAPACITY);
     let connection = MessageConnection::new(server, Limits::before_authentication());
@@ -45,7 +45,7 @@ async fn messages_become_frames() {
     )
     .await;
     let Frame::Open(header) = connection.next_frame().await.unwrap() else {
-        panic!("a header was sent");
+        panic!("expected a stream header");
     };
     let expected = StreamHeader {
         to: Some("example.org".into()),
@@ -57,7 +57,7 @@ async fn messages_become_frames() {
     let auth = connection.next_frame().await.unwrap();
     assert!(matches!(auth, Frame::Element(auth) if auth.is("auth", ns::SASL)));
 
-    // An open stream reads what is there in one turn.
+    // An established stream reads all available messages in one call.
     poll_fn(|cx| connection.poll_read(cx)).await.unwrap();
     let stanza = connection.next_parsed().unwrap().unwrap();
     assert!(matches!(stanza, Frame::Stanza(stanza) if stanza.has("body", ns::CLIENT)));
@@ -139,7 +139,7 @@ async fn a_stanza_above_the_limit_is_refused_and_the_stream_continues() {
         );
         assert!(matches!(connection.next_frame().await.unwrap(), Frame::Stanza(_)));
     }
-    // Other elements end the stream, and so does a message that is still longer.
+    // An oversized non-stanza element ends the stream, as does a message that exceeds the skip allowance.
     let element = format!("<a xmlns='urn:example'>{}</a>", "x".repeat(90));
     let longer = long.repeat(2);
     for message in [element, longer] {
@@ -184,7 +184,7 @@ async fn both_sides_close_the_stream_before_the_transport() {
     let close = "<close xmlns='urn:ietf:params:xml:ns:xmpp-framing'/>";
     assert_eq!(receive(&mut client).await.as_deref(), Some(close));
     tokio::time::sleep(Duration::from_millis(10)).await;
-    assert!(!closing.is_finished(), "the client has not answered");
+    assert!(!closing.is_finished(), "should wait for the client's <close/>");
     send(&mut client, &[close]).await;
     assert_eq!(receive(&mut client).await, None);
     closing.await.unwrap();
@@ -198,7 +198,7 @@ async fn output_waits_for_a_slow_reader() {
     connection.write_xml(&message);
     let flushed = poll_fn(|cx| Poll::Ready(connection.poll_flush(cx))).await;
     assert!(flushed.is_pending());
-    assert!(!connection.is_congested(), "64 KiB may wait");
+    assert!(!connection.is_congested(), "output is below the 64 KiB high-water mark");
     for _ in 0..100 {
         connection.write_xml(&message);
     }
@@ -216,13 +216,13 @@ async fn output_can_wait_until_the_client_has_taken_it() {
     let mut server = server.waiting_for_receiver();
     server.queue(b"<first/>".to_vec());
     server.queue(b"<second/>".to_vec());
-    assert!(!is_flushed(&mut server).await, "the client has taken nothing");
+    assert!(!is_flushed(&mut server).await, "nothing has been received yet");
     assert!(!server.take_progress());
 
     assert_eq!(receive(&mut client).await.as_deref(), Some("<first/>"));
-    assert!(!is_flushed(&mut server).await, "the second one is left");
+    assert!(!is_flushed(&mut server).await, "second message is still unread");
     assert!(server.take_progress());
-    assert!(!server.take_progress(), "nothing has happened since");
+    assert!(!server.take_progress(), "progress should be reported only once");
 
     assert_eq!(receive(&mut client).await.as_deref(), Some("<second/>"));
     assert!(is_flushed(&mut server).await);
@@ -233,7 +233,7 @@ async fn output_can_wait_until_the_client_has_taken_it() {
     poll_fn(|cx| server.poll_flush(cx)).await.unwrap_err();
 }
 
-/// Whether [`MessageTransport::poll_flush`] is ready at once.
+/// Returns whether [`MessageTransport::poll_flush`] completes immediately.
 async fn is_flushed(transport: &mut MemoryTransport) -> bool {
     let flush = poll_fn(|cx| Poll::Ready(transport.poll_flush(cx))).await;
     matches!(flush, Poll::Ready(Ok(())))

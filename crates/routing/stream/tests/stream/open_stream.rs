@@ -1,4 +1,4 @@
-//! Timeouts of a stream that is busy, or slowed down.
+//! Timeouts on busy and throttled streams.
 
 use std::{future::poll_fn, sync::mpsc, task::Poll, time::Duration};
 
@@ -23,7 +23,7 @@ async fn is_quiet(stream: &mut OpenStream) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn each_element_has_its_own_time_and_pauses_do_not_count() {
-    // While a blocking task runs, the paused clock does not jump to the next timer.
+    // A running blocking task stops the paused clock from auto-advancing.
     let (_running, ended) = mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || ended.recv());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,4 +1,4 @@
-//! XEP-0198: counting of sent stanzas.
+//! Ack bookkeeping (XEP-0198).
 
 use protocol::{MessageType, Stanza};
 use stream::{HandledCountTooHigh, Outbox};
@@ -28,7 +28,7 @@ fn acknowledged_stanzas_go_oldest_first() {
     assert_eq!(
         outbox.acknowledge(2).unwrap().count(),
         0,
-        "the same number again is no error"
+        "a duplicate ack is not an error"
     );
 }
 
@@ -39,7 +39,7 @@ fn more_than_was_sent_is_refused_and_nothing_is_forgotten() {
     assert_eq!(error, Some(HandledCountTooHigh { h: 4, sent: 3 }));
     assert_eq!(outbox.unacked().count(), 3);
     assert_eq!(outbox.acknowledge(1).unwrap().count(), 1);
-    assert!(outbox.acknowledge(0).is_err(), "an older number means 2^32 more");
+    assert!(outbox.acknowledge(0).is_err(), "a lower count wraps around and is too high");
 }
 
 #[test]

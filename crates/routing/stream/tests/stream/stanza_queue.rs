@@ -1,4 +1,4 @@
-//! Stanzas that wait for a stream.
+//! Stanza queue limits and wakeups.
 
 use std::{
     pin::pin,
@@ -34,14 +34,14 @@ fn number_and_size_are_limited_but_one_stanza_always_fits() {
         assert_eq!(queue.push(message(id, 0), limits), Ok(()));
     }
     assert_eq!(queue.push(message("6", 0), limits), Err(QueueFull));
-    assert_eq!(next_id(&queue).as_deref(), Some("3"), "the oldest comes first");
+    assert_eq!(next_id(&queue).as_deref(), Some("3"), "queue should be FIFO");
     assert_eq!(queue.push(message("7", 0), limits), Ok(()));
     assert_eq!(queue.take_all().len(), 3);
     assert!(queue.is_empty() && next_id(&queue).is_none());
     assert_eq!(
         queue.push(message("8", 1_000), limits),
         Ok(()),
-        "the size is forgotten, too"
+        "take_all should reset the byte count"
     );
 }
 

@@ -1,7 +1,6 @@
-//! Connections to the servers of a directory. Each request has its own one, because a password is checked by binding as
-//! its owner.
+//! LDAP connections. Each request opens its own connection, because verifying a password requires binding as the user.
 //!
-//! The library would buffer an answer of any size. So it talks through a relay, which checks each message first.
+//! `ldap3` buffers responses of any size, so its traffic goes through a relay that validates each message first.
 
 use std::{io, sync::atomic::Ordering, time::Duration};
 
@@ -21,30 +20,30 @@ use url::Url;
 use super::Directory;
 use crate::kinds::is_this_machine;
 
-/// Timeout for one server to connect, to encrypt and to accept the account that searches.
+/// Per-server timeout for connecting, negotiating TLS and binding as the search account.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum size of a message. It is enough for a group with 100,000 members.
+/// Maximum message size, enough for a group with 100,000 members.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Maximum size of all answers on a connection.
+/// Maximum total size of all responses on a connection.
 const TOTAL_BYTES_MAX: u64 = 512 * 1024 * 1024;
-/// Maximum depth of a message. The library parses it by recursion.
+/// Maximum nesting depth of a message, since `ldap3` parses recursively.
 const DEPTH_MAX: usize = 16;
-/// Number of entries that a server returns together. Active Directory allows 1,000.
+/// Page size for searches. Active Directory allows up to 1,000.
 const PAGE_ENTRIES: i32 = 500;
-/// Result codes of a search that the server has cut short: by time, by size, or by another limit.
+/// Result codes for a search that was truncated by a time, size or administrative limit.
 const LIMIT_EXCEEDED: [u32; 3] = [3, 4, 11];
-/// RFC 4511 §4.14.1.
+/// A BER-encoded StartTLS request (RFC 4511 §4.14.1).
 const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";
 
 pub(super) struct Connection {
     ldap: Ldap,
-    /// The relay and the library's driver. It ends with the reason.
+    /// Runs the relay and the `ldap3` driver, and returns the error that closed the connection.
     task: Option<AbortOnDropHandle<String>>,
     timeout: Duration,
 }
 
 impl Directory {
-    /// Connects to the first server that answers, and binds as the account that searches.
+    /// Connects to the first server that responds, and binds as the search account.
     pub(super) async fn connect(&self) -> Result<Connection, Text> {
         let (servers, mut failure) = (&self.settings.urls, Text::default());
         let limit = if servers.len() > 1 {
@@ -72,7 +71,7 @@ impl Directory {
 
     async fn log_in_at(&self, server: &Url) -> Result<Connection, Text> {
         let connection = self.connect_to(server).await;
-        let mut connection = connection.map_err(|why| text!("cannot connect to {server}: {why}"))?;
+        let mut connection = connection.map_err(|why| text!("failed to connect to {server}: {why}"))?;
         let dn = &self.settings.bind_dn;
         let bound = connection
             .bind(
@@ -85,7 +84,7 @@ impl Directory {
             )
             .await?;
         if bound.rc != 0 && !dn.is_empty() {
-            return Err(text!("the directory refuses {dn}: {error}", error = bound));
+            return Err(text!("failed to bind as {dn}: {error}", error = bound));
         }
         Ok(connection)
     }
@@ -102,13 +101,13 @@ impl Directory {
                 return Connection::over(socket, self.network.timeout).await;
             }
             socket.write_all(START_TLS).await?;
-            // The result code 0. Whatever the answer is, nothing is sent without TLS.
+            // Look for result code 0 (success). A false match is harmless, because nothing is sent without TLS.
             if !read_message(&mut socket)
                 .await?
                 .windows(3)
                 .any(|part| part == b"\x0a\x01\x00")
             {
-                return Err(io::Error::other("it offers no encryption (StartTLS)"));
+                return Err(io::Error::other("the server does not support StartTLS"));
             }
         }
         let tls = tokio_rustls::TlsConnector::from((self.network.tls)().map_err(io::Error::other)?);
@@ -142,7 +141,7 @@ impl Connection {
         self.explained(result).await
     }
 
-    /// Reads at most `max` entries below a DN. Also returns whether these are all.
+    /// Returns up to `max` entries under `base`, and whether the result is complete.
     pub(super) async fn search(
         &mut self,
         base: &str,
@@ -174,7 +173,8 @@ impl Connection {
         result.map_err(|error| text!("the search under {base} failed: {error}"))
     }
 
-    /// If the connection has broken, the library only says that a channel is closed. The task has the reason.
+    /// Converts an LDAP error to a message. For a broken connection `ldap3` only reports a closed channel, so the
+    /// underlying cause is taken from the connection task.
     async fn explained<T>(&mut self, result: Result<T, LdapError>) -> Result<T, Text> {
         let error = match result {
             Ok(value) => return Ok(value),
@@ -187,8 +187,8 @@ impl Connection {
         );
         let why = match self.task.take_if(|_| is_broken) {
             Some(task) => match tokio::time::timeout(CONNECT_TIMEOUT, task).await {
-                // The library panics at some answers.
-                Ok(Err(_)) => return Err(text!("the response cannot be read")),
+                // `ldap3` panics on some malformed responses.
+                Ok(Err(_)) => return Err(text!("failed to parse the response")),
                 ended => ended.ok().and_then(Result::ok),
             },
             None => None,
@@ -214,9 +214,9 @@ async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> 
     }
 }
 
-/// Reads one message: a sequence in BER (RFC 4511 §5.1).
+/// Reads one LDAP message, which is a BER sequence (RFC 4511 §5.1).
 async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let garbage = || io::Error::other("the answer is not LDAP, or is too large");
+    let garbage = || io::Error::other("the response is not valid LDAP or is too large");
     let mut message = vec![from.read_u8().await?, from.read_u8().await?];
     if message[0] != 0x30 || message[1] > 0x84 {
         return Err(garbage());
@@ -233,7 +233,7 @@ async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>
     Ok(message)
 }
 
-/// Position and length of the contents of the first value.
+/// Parses a BER header, returning the offset and length of the value's contents.
 fn header(bytes: &[u8]) -> Option<(usize, usize)> {
     match usize::from(*bytes.get(1)?) {
         short @ ..=0x7f => Some((2, short)),

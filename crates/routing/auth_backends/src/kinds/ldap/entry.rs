@@ -1,4 +1,4 @@
-//! Entries of a directory. Names of attributes are compared in any case.
+//! Accessors for LDAP entries. Attribute names are case-insensitive.
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use jiff::Timestamp;
@@ -10,7 +10,7 @@ use crate::Identity;
 /// first, because a server upgrade can add `entryUUID` to existing entries.
 pub(super) const IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
 
-/// Attributes that say whether an account is disabled: of Active Directory, 389 Directory Server, OpenLDAP and Unix.
+/// Account status attributes used by Active Directory, 389 Directory Server, OpenLDAP and Unix shadow accounts.
 pub(super) const STATUS: [&str; 5] = [
     "userAccountControl",
     "accountExpires",
@@ -19,8 +19,8 @@ pub(super) const STATUS: [&str; 5] = [
     "shadowExpire",
 ];
 
-/// Attributes with the time at which the password was changed: of Active Directory, OpenLDAP with password policies, 389
-/// Directory Server and FreeIPA. Without them, any change of the entry counts.
+/// Password change timestamps used by Active Directory, OpenLDAP password policies, 389 Directory Server and FreeIPA,
+/// followed by fallbacks that change whenever the entry does.
 pub(super) const PASSWORD_CHANGED: [&str; 6] = [
     "pwdLastSet",
     "pwdChangedTime",
@@ -35,7 +35,7 @@ pub(super) const PASSWORD_ONLY: usize = 4;
 /// Attributes for [`is_built_in`].
 pub(super) const KIND: [&str; 2] = ["objectClass", "isCriticalSystemObject"];
 
-/// Values of an attribute that are text.
+/// Returns the string values of an attribute.
 pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
     let found = entry
         .attrs
@@ -44,25 +44,26 @@ pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String
     found.map_or(&[][..], |(_, values)| values.as_slice())
 }
 
-/// The first value of an attribute; empty if there is none.
+/// Returns an attribute's first value, or an empty string if there is none.
 pub(super) fn value<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a str {
     values(entry, attribute).first().map_or("", String::as_str)
 }
 
-/// The value of the first of these attributes that the entry has; empty if there is none.
+/// Returns the first non-empty value among `attributes`, or an empty string if there is none.
 pub(super) fn first_value<'a>(entry: &'a SearchEntry, attributes: &[impl AsRef<str>]) -> &'a str {
     let mut all = attributes.iter().map(|attribute| value(entry, attribute.as_ref()));
     all.find(|value| !value.is_empty()).unwrap_or_default()
 }
 
-/// The first value of an attribute with binary data.
+/// Returns the first value of a binary attribute.
 pub(super) fn bytes(entry: &SearchEntry, attribute: &str) -> Option<Vec<u8>> {
     let binary = entry.bin_attrs.iter();
     let mut binary = binary.filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
     binary.next().and_then(|(_, values)| values.first().cloned())
 }
 
-/// The first stable ID of an entry, hex-encoded. `ldap3` returns a binary GUID as text if it happens to be valid UTF-8.
+/// Returns an entry's first stable ID, hex-encoded. `ldap3` returns a binary GUID as text if it happens to be valid
+/// UTF-8.
 pub(super) fn identity(entry: &SearchEntry) -> Identity {
     let id = IDS
         .iter()
@@ -83,7 +84,8 @@ pub(super) fn take_range(entry: &mut SearchEntry, members: &mut Vec<String>) -> 
     })
 }
 
-/// Whether an entry is a computer in Active Directory, which counts as a person there, or one of its own groups.
+/// Returns whether an entry is an Active Directory built-in group or computer account. Computers also have the `person`
+/// object class.
 pub(super) fn is_built_in(entry: &SearchEntry) -> bool {
     let is_a = |class: &str| {
         values(entry, KIND[0])
@@ -93,13 +95,13 @@ pub(super) fn is_built_in(entry: &SearchEntry) -> bool {
     is_a("computer") || (value(entry, KIND[1]) == "TRUE" && !is_a("person"))
 }
 
-/// Whether an administrator of the directory has disabled the account, or it has expired.
+/// Returns whether the account has expired or been disabled by a directory administrator.
 pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
-    /// `ACCOUNTDISABLE`
+    /// The `ACCOUNTDISABLE` flag in `userAccountControl`.
     const DISABLED: u32 = 0x2;
-    /// A lock without end. Other times are short locks after wrong passwords.
+    /// Marks a permanent lock. Other values are temporary lockouts after wrong passwords.
     const LOCKED_FOR_EVER: &str = "000001010000Z";
-    /// Active Directory counts 100 ns since 1601.
+    /// Active Directory timestamps count 100 ns intervals since 1601.
     const SECS_UNTIL_1970: i64 = 11_644_473_600;
     let [control, expires, lock, locked_since, last_day] = STATUS.map(|attribute| value(entry, attribute));
     let positive = |text: &str| text.parse::<i64>().ok().filter(|number| *number > 0);
@@ -110,7 +112,7 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
         || positive(last_day).is_some_and(|day| day <= now.as_second() / base::settings::DAY)
 }
 
-/// DN in a form for comparisons. Servers differ in the case of letters, in spaces, and in escapes (RFC 4514 §2.4).
+/// Normalizes a DN for comparison, since servers differ in case, whitespace and escaping (RFC 4514 §2.4).
 pub(super) fn comparable_dn(dn: &str) -> String {
     let (mut plain, mut rest) = (Vec::with_capacity(dn.len()), dn.as_bytes());
     while let [first, after @ ..] = rest {

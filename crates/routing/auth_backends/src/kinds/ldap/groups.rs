@@ -1,5 +1,7 @@
-//! The groups of a directory. Servers say in different ways who is in one: by DN or by name in the entry of the group, or
-//! by `memberOf` or the number of a primary group in the entry of the member. A group can be a member, too.
+//! LDAP group membership resolution, including nested groups.
+//!
+//! Servers express membership in different ways: the group entry may list members by DN or name, or the member entry
+//! may reference groups through `memberOf` or a primary group ID.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -9,7 +11,7 @@ use super::entry::{comparable_dn, value, values};
 
 pub(super) const ANY_GROUP: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup)(objectClass=group))";
-/// Attributes of a group.
+/// Attributes to request for group entries.
 pub(super) const ATTRIBUTES: [&str; 8] = [
     "description",
     "member",
@@ -20,14 +22,14 @@ pub(super) const ATTRIBUTES: [&str; 8] = [
     "primaryGroupToken",
     "isCriticalSystemObject",
 ];
-/// Attributes of a person.
+/// Membership attributes to request for user entries.
 pub(super) const OF_MEMBER: [&str; 4] = ["memberOf", "uid", "gidNumber", "primaryGroupID"];
 
 #[derive(Default)]
 pub(super) struct Groups {
-    /// Name and description of the wanted groups, by DN. Two groups with the same name are one group here.
+    /// Name and description of each group to import, by DN. Groups with the same name are merged.
     wanted: HashMap<String, (String, String)>,
-    /// DNs of the groups that have a member.
+    /// Maps each member to the DNs of the groups that directly contain it.
     containing: HashMap<Member, Vec<String>>,
 }
 
@@ -35,18 +37,18 @@ pub(super) struct Groups {
 enum Member {
     Dn(String),
     Name(String),
-    /// Everybody who has this value in this attribute.
+    /// Any user with the given attribute value.
     With(&'static str, String),
 }
 
-/// The attribute of a group with its number, and that of people whose primary group it is.
+/// Pairs of a group's ID attribute and the user attribute that references it as the primary group.
 const PRIMARY: [(&str, &str); 2] = [("gidNumber", "gidNumber"), ("primaryGroupToken", "primaryGroupID")];
 
 impl Groups {
     pub(super) fn add(&mut self, group: &SearchEntry, is_wanted: bool) {
         let dn = comparable_dn(&group.dn);
         let by_dn = values(group, "member").iter().chain(values(group, "uniqueMember"));
-        // RFC 4517 §3.3.21: a unique member can have an id after its DN.
+        // RFC 4517 §3.3.21: a `uniqueMember` value can have a UID after its DN.
         let by_dn = by_dn.map(|member| Member::Dn(comparable_dn(member.split("#'").next().unwrap_or_default())));
         let by_name = values(group, "memberUid")
             .iter()
@@ -69,7 +71,7 @@ impl Groups {
         }
     }
 
-    /// Names of all groups of a person, also of those around them.
+    /// Returns the names of all groups that a user belongs to, directly or through nesting.
     pub(super) fn of(&self, person: &SearchEntry, name: &str) -> Vec<String> {
         let containing = |member: Member| self.containing.get(&member).into_iter().flatten().cloned();
         let name = values(person, "uid").first().map_or(name, String::as_str);
@@ -117,7 +119,7 @@ mod tests {
             ("e", "gidNumber", "100"),
             ("unwanted", "member", "cn=a,dc=x"),
             ("f", "member", "cn=unwanted,dc=x"),
-            // A loop.
+            // A membership cycle.
             ("a", "member", "cn=f,dc=x"),
             ("others", "member", "uid=romeo,dc=x"),
             ("inner", "memberOf", "cn=a,dc=x"),

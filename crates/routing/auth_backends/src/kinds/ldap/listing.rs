@@ -1,4 +1,4 @@
-//! Reading everybody in a directory, even from a server that returns only some hundred entries for a search.
+//! Lists all users in a directory, even if the server caps each search at a few hundred entries.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -14,12 +14,12 @@ use super::{
 };
 use crate::{LeftOut, Listing, SourceError, account_source::ENTRIES_MAX};
 
-/// Maximum number of searches into which one is divided.
+/// Maximum number of subsearches that one search can be split into.
 const SEARCHES_MAX: usize = 10_000;
-/// Attributes that change with every change of an entry.
+/// Attributes that change whenever an entry is modified.
 const ENTRY_VERSION: [&str; 3] = ["entryCSN", "whenChanged", "modifyTimestamp"];
 
-/// Entries by DN, and whether these are all.
+/// Entries by DN, and whether the result is complete.
 type Found = (BTreeMap<String, SearchEntry>, bool);
 
 impl Directory {
@@ -35,6 +35,7 @@ impl Directory {
                 attributes,
             )
             .await?;
+
         let (now, mut active) = (jiff::Timestamp::now(), Vec::new());
         for entry in entries.into_values().filter(|entry| !entry::is_built_in(entry)) {
             match self.names(&entry).first() {
@@ -53,7 +54,8 @@ impl Directory {
             }
             consume_budget().await;
         }
-        // Without groups and photos, the people still count.
+
+        // The users listed above remain usable even if reading groups or photos fails.
         let groups = self.read_groups(&mut connection).await?;
         for (person, entry) in listing.people.iter_mut().zip(&active) {
             person.groups = Some(groups.of(entry, &person.name));
@@ -79,14 +81,14 @@ impl Directory {
             return Ok(groups);
         }
         let wanted = complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
-        // A group that is not wanted may be inside one that is.
+        // Read all groups, since one that does not match the filter may be nested in one that does.
         let (any, attributes) = (
             format!("(|{filter}{})", groups::ANY_GROUP),
             groups::ATTRIBUTES.map(str::to_owned),
         );
         for (dn, mut group) in complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
             connection.read_ranges(&mut group).await?;
-            // Active Directory has dozens of groups of its own.
+            // Active Directory has dozens of built-in groups.
             let is_noise = filter == groups::ANY_GROUP && entry::is_built_in(&group);
             groups.add(&group, wanted.contains_key(&dn) && !is_noise);
             tokio::task::yield_now().await;
@@ -94,7 +96,7 @@ impl Directory {
         Ok(groups)
     }
 
-    /// Versions of the entries that have a photo, by DN. The photos themselves are read only after a change.
+    /// Returns the version of each entry with a photo, by DN. Photos are only fetched when this version changes.
     async fn read_photo_versions(&self, connection: &mut Connection) -> Result<BTreeMap<String, String>, SourceError> {
         let settings = &self.settings;
         if settings.photo_attribute.is_empty() {
@@ -113,9 +115,10 @@ impl Directory {
 }
 
 impl Connection {
-    /// Reads all entries that match a filter. If the server cuts the answer short, the search is divided by the
-    /// beginnings of the names that came back: one search for each, and one for the rest. `keys` are the attributes
-    /// that may have the name.
+    /// Reads all entries that match `filter`.
+    ///
+    /// If the server truncates the result, the search is partitioned by the prefixes of the returned names, with one
+    /// search per prefix and one for the remainder. `keys` lists the attributes that may hold the name.
     async fn read_all(
         &mut self,
         base: &str,
@@ -124,26 +127,27 @@ impl Connection {
         mut attributes: Vec<String>,
     ) -> Result<Found, SourceError> {
         attributes.extend_from_slice(keys);
-        // Each part is a beginning, and the longer ones that other parts cover.
+        // Each partition is a prefix, minus the longer prefixes that other partitions cover.
         let mut parts = vec![(String::new(), BTreeSet::<String>::new())];
         let (mut all, mut unconfirmed, mut key) = (BTreeMap::new(), HashSet::new(), None::<&String>);
         for _ in 0..SEARCHES_MAX {
             let Some((start, mut covered)) = parts.pop() else {
-                // A server that cannot match beginnings finds nothing for them.
+                // A server without prefix matching returns nothing for the partitions, which leaves entries
+                // unconfirmed.
                 return Ok((all, unconfirmed.is_empty()));
             };
-            let begins = |start: &str| {
-                key.filter(|_| !start.is_empty())
-                    .map(|key| format!("({key}={}*)", ldap_escape(start)))
-                    .unwrap_or_default()
+            let prefix_filter = |prefix: &str| match key {
+            Some(key) if !prefix.is_empty() => format!("({key}={}*)", ldap_escape(prefix)),
+            _ => String::new(),
             };
-            let others: Vec<String> = covered.iter().map(|start| format!("(!{})", begins(start))).collect();
-            let filter = format!("(&{filter}{}{})", begins(&start), others.concat());
+            let others: Vec<String> = covered.iter().map(|prefix| format!("(!{})", prefix_filter(prefix))).collect();
+            let filter = format!("(&{filter}{}{})", prefix_filter(&start), others.concat());
             let (entries, is_whole) = self.search(base, &filter, &attributes, ENTRIES_MAX + 1).await?;
             key = key.or_else(|| {
                 keys.iter()
                     .find(|key| entries.iter().any(|entry| !value(entry, key).is_empty()))
             });
+
             let covered_before = covered.len();
             for entry in entries {
                 if is_whole {
@@ -168,7 +172,8 @@ impl Connection {
         Ok((all, false))
     }
 
-    /// Completes the members of a large group. Active Directory returns them in ranges (MS-ADTS §3.1.1.3.1.3.3).
+    /// Fetches the remaining members of a large group, which Active Directory returns in ranges (MS-ADTS
+    /// §3.1.1.3.1.3.3).
     async fn read_ranges(&mut self, group: &mut SearchEntry) -> Result<(), SourceError> {
         let mut members = Vec::new();
         let mut has_more = entry::take_range(group, &mut members);
@@ -194,7 +199,7 @@ impl Connection {
     }
 }
 
-/// The beginning of a name that is one character longer than `start`. Servers ignore spaces at its end.
+/// Extends `prefix` through the next non-space character of `name`, since servers ignore trailing spaces.
 fn longer_start(start: &str, name: &str) -> Option<String> {
     let name = name.to_lowercase();
     let rest = name.strip_prefix(start)?.trim_start();
@@ -207,5 +212,5 @@ fn complete((entries, is_complete): Found) -> Result<BTreeMap<String, SearchEntr
 }
 
 fn cut_short() -> SourceError {
-    text!("the directory does not return all entries: raise its size limit for the search account").into()
+    text!("the LDAP server truncated the results; raise its size limit for the search account").into()
 }

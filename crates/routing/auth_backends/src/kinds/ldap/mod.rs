@@ -1,5 +1,5 @@
-//! Accounts in an LDAP directory, such as OpenLDAP or Active Directory. For a login, the server searches for the entry
-//! of the person, and binds as that entry with the password.
+//! The LDAP backend, for directories such as OpenLDAP and Active Directory. A login searches for the user's entry and
+//! then binds as that entry with the supplied password.
 
 mod connection;
 mod entry;
@@ -31,42 +31,42 @@ pub(super) const KIND: Kind = Kind {
 #[effects(LastingAccess, FullControl, Outbound)]
 struct Settings {
     /// For example, ldaps://ldap.example.org. If a server does not respond, the next one is used.
-    #[property("url", "Addresses of the LDAP servers", list = URL)]
+    #[property("url", "LDAP server URLs", list = URL)]
     urls: Vec<Url>,
-    /// Such as ou=people,dc=example,dc=org.
-    #[property("base_dn", "People: base DN", text = TEXT)]
+    /// For example, ou=people,dc=example,dc=org.
+    #[property("base_dn", "Users: base DN", text = TEXT)]
     base_dn: String,
-    /// Use a read-only account. Empty: search anonymously.
+    /// Use a read-only account. If empty, searches are anonymous.
     #[property("bind_dn", "Search account: bind DN", text = TEXT)]
     bind_dn: String,
-    /// It is stored encrypted.
+    /// The password is stored encrypted.
     #[property("bind_password", "Search account: password", text = TEXT)]
     bind_password: String,
-    /// Members of a group see each other in their rosters. Empty: groups are not imported.
+    /// Group members appear in each other's rosters. If empty, groups are not imported.
     #[property("group_base_dn", "Groups: base DN", text = TEXT)]
     group_base_dn: String,
-    /// Only matching groups are imported. They include the members of nested groups.
+    /// Only matching groups are imported. Members of nested groups are included.
     #[property("group_filter", "Groups: filter", text = FILTER)]
     #[default(groups::ANY_GROUP.to_owned())]
     group_filter: String,
-    /// Only people who match this filter get an account.
-    #[property("user_filter", "People: filter", text = FILTER)]
+    /// Only users who match this filter get an account.
+    #[property("user_filter", "Users: filter", text = FILTER)]
     #[default("(objectClass=person)".to_owned())]
     user_filter: String,
-    /// The first of these attributes that an entry has is used.
-    #[property("name_attribute", "People: account name attribute", list = ATTRIBUTE)]
+    /// The first of these attributes that is present in an entry is used.
+    #[property("name_attribute", "Users: account name attribute", list = ATTRIBUTE)]
     #[default(vec!["sAMAccountName".to_owned(), "uid".to_owned()])]
     name_attribute: Vec<String>,
-    /// For rosters and the vCard. Empty: people choose it themselves.
-    #[property("display_name_attribute", "People: full name attribute", list = ATTRIBUTE)]
+    /// Used in rosters and the vCard. If empty, users set their own name.
+    #[property("display_name_attribute", "Users: full name attribute", list = ATTRIBUTE)]
     #[default(vec!["displayName".to_owned(), "cn".to_owned()])]
     display_name_attribute: Vec<String>,
-    /// For the vCard. Empty: people choose it themselves.
-    #[property("email_attribute", "People: email attribute", list = ATTRIBUTE)]
+    /// Used in the vCard. If empty, users set their own email address.
+    #[property("email_attribute", "Users: email attribute", list = ATTRIBUTE)]
     #[default(vec!["mail".to_owned()])]
     email_attribute: Vec<String>,
-    /// For the vCard. Empty: people choose it themselves.
-    #[property("photo_attribute", "People: photo attribute", list = ATTRIBUTE)]
+    /// Used in the vCard. If empty, users set their own photo.
+    #[property("photo_attribute", "Users: photo attribute", list = ATTRIBUTE)]
     #[default(vec!["thumbnailPhoto".to_owned(), "jpegPhoto".to_owned()])]
     photo_attribute: Vec<String>,
     #[properties]
@@ -74,7 +74,7 @@ struct Settings {
 }
 
 const URL: Check = Check {
-    allowed: StaticText("addresses that begin with ldaps:// or ldap://, without a password"),
+    allowed: StaticText("ldaps:// or ldap:// URLs without a password"),
     is_allowed: |text| {
         let is_server =
             |url: Url| ["ldap", "ldaps"].contains(&url.scheme()) && url.host_str().is_some_and(|host| !host.is_empty());
@@ -86,22 +86,22 @@ const FILTER: Check = Check {
     is_allowed: |text| text.starts_with('(') && text.matches('(').count() <= 200 && parse_filter(text).is_ok(),
 };
 const ATTRIBUTE: Check = Check {
-    allowed: StaticText("names of LDAP attributes"),
+    allowed: StaticText("LDAP attribute names"),
     is_allowed: |text| {
         text.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-;.".contains(&byte))
     },
 };
 
-/// Result codes of a bind with a wrong password, or without permission (RFC 4511 §4.1.9).
+/// Bind result codes that indicate a wrong password or insufficient permissions (RFC 4511 §4.1.9).
 const REFUSED: [u32; 5] = [19, 48, 49, 50, 53];
-/// Entries that are read for one name. More than one can match it loosely.
+/// Maximum number of entries read per name, since LDAP's loose matching can return several.
 const MATCHES_MAX: usize = 10;
 
 struct Directory {
     settings: Settings,
     network: Network,
-    /// Position of the server that has answered last. It is tried first.
+    /// Index of the server that responded most recently, which is tried first.
     preferred: std::sync::atomic::AtomicUsize,
 }
 
@@ -111,7 +111,7 @@ fn open(values: &Values, network: Network) -> Opened {
     required("base_dn", &settings.base_dn)?;
     required("name_attribute", &settings.name_attribute.concat())?;
     if !settings.bind_dn.is_empty() {
-        // RFC 4513 §5.1.2: such a bind would succeed, and find nobody.
+        // RFC 4513 §5.1.2: a bind without a password would succeed unauthenticated, and searches would find no users.
         required("bind_password", &settings.bind_password)?;
     }
     Ok(Box::new(Directory {
@@ -134,10 +134,10 @@ impl AccountSource for Directory {
         if let Some(password) = password {
             let bound = connection.bind(&entry.dn, password).await?;
             if REFUSED.contains(&bound.rc) {
-                tracing::debug!(target: "sources", dn = entry.dn, answer = %bound, "the directory refused a password");
+                tracing::debug!(target: "sources", dn = entry.dn, answer = %bound, "LDAP server rejected a password");
                 return Ok(Answer::Wrong);
             } else if bound.rc != 0 {
-                return Err(text!("the directory did not check a password: {bound}").into());
+                return Err(text!("the LDAP server failed to verify a password: {bound}").into());
             }
         }
         Ok(Answer::Accepted(Box::new(self.person(&entry, &name))))
@@ -161,7 +161,7 @@ impl AccountSource for Directory {
 }
 
 impl Directory {
-    /// Finds the entry of a person, and the name as it is written there.
+    /// Finds a user's entry and returns it along with the name as spelled in the directory.
     async fn entry(
         &self,
         connection: &mut Connection,
@@ -177,7 +177,7 @@ impl Directory {
         let (entries, _) = connection
             .search(&settings.base_dn, &filter, &attributes, MATCHES_MAX)
             .await?;
-        // Servers compare names more loosely than XMPP does: they ignore some spaces, for example.
+        // LDAP servers match names more loosely than XMPP does, for example by ignoring some spaces.
         let mut meant = entries
             .into_iter()
             .filter(|entry| !entry::is_built_in(entry))
@@ -227,7 +227,7 @@ impl Directory {
 
     fn person(&self, entry: &SearchEntry, name: &str) -> Person {
         let full_name = first_value(entry, &self.settings.display_name_attribute);
-        // A part that the full name does not have is outdated, or not wanted. Searches would still find it.
+        // Drop name parts that are not in the full name. They are outdated or unwanted, but would still be searchable.
         let part = |attribute| {
             Some(value(entry, attribute))
                 .filter(|part| full_name.contains(part))
@@ -250,7 +250,7 @@ impl Directory {
     }
 }
 
-/// Filter for entries in which one of the attributes matches a pattern (RFC 4515).
+/// Builds a filter for entries in which any of `attributes` matches `pattern` (RFC 4515).
 fn any_of(attributes: &[String], pattern: &str) -> String {
     let filters: Vec<String> = attributes
         .iter()

@@ -26,7 +26,7 @@ fn jid(local: &str) -> Jid {
     format!("{local}@verona").parse().unwrap()
 }
 
-/// Checks which of a, b, c and d see each other. `a>b`: a sees b.
+/// Checks which of a, b, c and d see each other. In `expected`, `a>b` means that a sees b.
 fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
     let index = index(groups);
     let mut seen = Vec::new();
@@ -63,7 +63,7 @@ fn groups_are_visible_to_the_accounts_they_are_shown_to() {
     check(one_sided, &["a>b", "b>a", "c>a", "c>b"]);
     let both = vec![group(1, Groups, &[2], &["a"]), group(2, Groups, &[1], &["c"])];
     check(both, &["a>c", "c>a"]);
-    // A group that does not exist shows nothing.
+    // A nonexistent viewer group has no effect.
     check(vec![group(1, Groups, &[9], &["a"])], &[]);
 }
 
@@ -118,7 +118,7 @@ fn the_number_of_shared_contacts_is_limited() {
     assert_eq!(index.view(&jid("a")).contacts.len(), SHARED_CONTACTS_MAX);
 }
 
-/// Pseudo-random number, the same in each run.
+/// Returns a deterministic pseudorandom number less than `below`.
 fn draw(seed: &mut u64, below: u64) -> u64 {
     *seed = seed
         .wrapping_mul(6_364_136_223_846_793_005)
@@ -193,7 +193,7 @@ fn every_changed_subscription_is_reported_as_affected() {
     }
     assert!(
         narrow > 1_000,
-        "most changes are found without looking at everybody: {narrow}"
+        "most changes should be resolved without a full scan: {narrow}"
     );
 }
 
@@ -212,7 +212,7 @@ fn known_groups_keep_their_members_and_their_names() {
         ],
         names: names(&["a", "b", "c", "d"]),
     });
-    // B and D have left the second group, C has lost the name, and E is new.
+    // B and D have left the second group, C no longer has a display name, and E is new.
     let second = SharedGroup {
         version: 3,
         ..group(2, ShownTo::Host, &[], &["c", "e"])
