@@ -1,5 +1,6 @@
-//! Held messages of strangers: their quota, their release, and the notice for their recipient. `strangers` decides which
-//! messages are held.
+//! Quarantine for messages from strangers: quotas, release and recipient notices.
+//!
+//! The `strangers` module decides which messages to hold.
 
 use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
@@ -14,54 +15,56 @@ use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, Storage, StorageErro
 
 use crate::{MissingAccounts, Senders};
 
-/// A message counts as this many bytes at least. That limits their number, too.
+/// Minimum bytes charged per message, so that the quotas also bound the message count.
 const COST_MIN: usize = 8 * 1024;
-/// Quotas of one recipient in bytes, in the order of [`storage::HeldMessages::usage`].
+/// Per-recipient quotas in bytes, in the same order as [`storage::HeldMessages::usage`].
 const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
-/// A young account finds room only while local strangers have less than this, in bytes. The rest is for other accounts.
+/// The part of the local-stranger quota available to new accounts, in bytes. The rest is reserved for established
+/// accounts.
 const YOUNG_QUOTA: usize = 100 * COST_MIN;
-/// Messages that are stored at the same time. One origin stores one after another, so its quota is exact.
+/// Maximum number of concurrent writes. Writes from the same origin are serialized, which keeps its quota exact.
 const WRITES_MAX: usize = 8;
-/// Minimum time between two notices, in microseconds: six hours.
+/// Minimum interval between notices.
 const NOTICE_PAUSE: Duration = Duration::from_hours(6);
-/// Maximum number of addresses in a notice, and the maximum length of one in bytes.
+/// Maximum number of JIDs listed in a notice.
 const NAMED_MAX: usize = 5;
+/// JIDs longer than this are omitted from a notice.
 const NAMED_BYTES_MAX: usize = 100;
 
 pub(crate) const QUOTA: Limit = Limit {
     name: "held_messages",
-    subject: "Held messages for one account; each counts as 8 KiB at least",
+    subject: "Held messages per account; each counts as at least 8 KiB",
     unit: Unit::Bytes,
     bounds: &[
         ("all strangers", Bound::Fixed(QUOTAS[3])),
-        ("all remote strangers, or all local ones", Bound::Fixed(QUOTAS[2])),
-        ("all young accounts", Bound::Fixed(YOUNG_QUOTA)),
+        ("all remote or all local strangers", Bound::Fixed(QUOTAS[2])),
+        ("all new accounts", Bound::Fixed(YOUNG_QUOTA)),
         ("remote domain", Bound::Fixed(QUOTAS[1])),
         ("sender", Bound::Fixed(QUOTAS[0])),
     ],
-    excess: "The message is refused.",
+    excess: "The message is rejected.",
 };
 
 pub(crate) const WRITES: Limit = Limit {
     name: "held_writes",
-    subject: "Messages of strangers that are being put on hold",
+    subject: "Concurrent writes of held messages from strangers",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(WRITES_MAX)),
+        ("node", Bound::Fixed(WRITES_MAX)),
         ("account or remote domain", Bound::Fixed(1)),
     ],
-    excess: "The message waits.",
+    excess: "The message is delayed.",
 };
 
-/// Cost of the messages for an account that does not exist, by the index of a quota and the party that it holds for.
+/// Bytes charged for messages to a nonexistent account, keyed by quota index and the party that quota applies to.
 pub(crate) type Usage = HashMap<(usize, String), u64>;
 
 /// Result of releasing held messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Released {
-    /// Number of messages that were delivered, or stored for the next client.
+    /// Number of messages delivered or queued for offline delivery.
     pub delivered: u64,
-    /// Number of messages that could not be delivered now. They are still held.
+    /// Number of messages that could not be delivered and remain held.
     pub kept: u64,
 }
 
@@ -75,7 +78,7 @@ pub struct Quarantine {
     trust_policy: Arc<TrustPolicy>,
     tracer: Arc<Tracer>,
     senders: Arc<Senders>,
-    /// Permits to use the database, by origin, so that a flood cannot monopolise it.
+    /// Per-origin permits that keep a flood from monopolizing the database.
     writes: Budget<String>,
     for_nobody: MissingAccounts<Usage>,
 }
@@ -96,7 +99,7 @@ impl Quarantine {
         }
     }
 
-    /// Stores a message of a stranger. It is in the database when this returns.
+    /// Holds a stranger's message, returning once it has been written to the database.
     pub(crate) async fn hold(
         &self,
         router: &Arc<Router>,
@@ -107,12 +110,13 @@ impl Quarantine {
         let stored = self.store_held(account, author, message).await;
         stored.map_err(|error| unavailable("holding a message", &error))??;
         self.tracer.trace(message, router::Step::Held);
-        // The message is stored, so its sender must not get an error now.
+        // The message is already stored, so a failed notice must not cause a bounce.
         log_failure(self.send_notice(router, account).await);
         Ok(())
     }
 
-    /// Counts a message for an account that does not exist. Its sender gets the same errors as from [`Self::hold`].
+    /// Charges a message to a nonexistent account's quotas, so that the sender sees the same errors as from
+    /// [`Self::hold`].
     pub(crate) fn hold_for_nobody(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
         let (from, (_, cost)) = (self.held_from(author), stored_form(message));
         let parties = [
@@ -122,19 +126,22 @@ impl Quarantine {
             "",
         ];
         let keys = [0, 1, 2, 3].map(|index| (index, parties[index].to_owned()));
+
         let mut checked = Ok(());
         self.for_nobody.take(to, author, |usage| {
             let used = keys.each_ref().map(|key| usage.get(key).copied().unwrap_or_default());
             checked = self.check_held_quotas(author, used, cost);
-            for key in keys.into_iter().filter(|_| checked.is_ok()) {
-                *usage.entry(key).or_default() += cost;
+            if checked.is_ok() {
+                for key in keys {
+                    *usage.entry(key).or_default() += cost;
+                }
             }
             checked.is_ok()
         });
         checked
     }
 
-    /// The inner error says that a quota has no room for the message.
+    /// Stores a held message. The inner error means that a quota is exhausted.
     async fn store_held(
         &self,
         account: &Account,
@@ -177,14 +184,16 @@ impl Quarantine {
             return Ok(());
         }
         QUOTA.count_refusal();
-        let text = "the recipient holds messages of strangers, and has no room for this one";
+        let text = "the recipient holds messages from strangers for review and cannot accept any more";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
-    /// Delivers the held messages of one bare JID, or all. They have the time at which they arrived.
+    /// Delivers the held messages from the bare JID `peer`, or from all senders if `None`, stamped with their original
+    /// arrival time.
     ///
     /// # Errors
-    /// If the database does not answer. The messages then stay held, and some may have been delivered as well.
+    /// Fails if the database is unavailable. The messages then remain held, although some may already have been
+    /// delivered.
     pub async fn release_held(
         &self,
         router: &Arc<Router>,
@@ -208,18 +217,18 @@ impl Quarantine {
 
     async fn deliver_held(&self, router: &Arc<Router>, message: &HeldMessage) -> bool {
         let Ok(stanza) = Stanza::parse(&message.stanza) else {
-            tracing::error!(target: "router", id = %message.id, "a held message is damaged");
+            tracing::error!(target: "router", id = %message.id, "held message is corrupt");
             return false;
         };
         self.tracer.trace(&stanza, router::Step::Released);
         let mut flow = Flow::new(stanza, None);
         flow.held_id = Some(message.id);
-        // The recipient wants it, so the share of strangers does not apply.
+        // The recipient asked for this message, so the stranger quota does not apply.
         flow.is_counted = true;
         catch_panic(router.dispatch(&mut flow)).await.is_ok()
     }
 
-    /// Stage: releases the held messages of a sender whom the stanza has made a contact.
+    /// Stage: releases held messages when a stanza turns their sender into a contact.
     pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let (Some(sender), true) = (flow.sender, flow.may_add_contact) else {
             return Verdict::Continue;
@@ -230,7 +239,7 @@ impl Quarantine {
         })
     }
 
-    /// Releases the messages of senders that have become contacts, and tells the user of the others if that is due.
+    /// Releases messages from senders who have become contacts, and notifies the user of the rest if a notice is due.
     pub(crate) async fn review_held(&self, router: &Arc<Router>, account: &Account) {
         let review = async {
             let senders = within_timeout(self.storage.held().senders(account.id)).await?;
@@ -248,8 +257,8 @@ impl Quarantine {
         log_failure(review.await);
     }
 
-    /// Tells a user who is online of new held messages, unless that was done lately. The notice is a headline: it causes
-    /// no push, and no archive has it.
+    /// Notifies an online user of newly held messages, unless a notice was sent recently. The notice is a headline, so
+    /// it is not archived and triggers no push notification.
     async fn send_notice(&self, router: &Arc<Router>, account: &Account) -> Result<(), StorageError> {
         let resources = self.session_table.resources(&account.jid);
         let is_online = resources.iter().any(|resource| resource.priority >= Some(0));
@@ -262,14 +271,15 @@ impl Quarantine {
         Ok(())
     }
 
-    /// Whether messages may be held for the account. Most accounts have no policy, and cause no query.
+    /// Returns whether the account might have held messages. This saves a query for most accounts, which have no
+    /// stranger policy.
     pub(crate) fn may_have_held(&self, account: &Account) -> bool {
         let has_own = account.loaded().is_some_and(|profile| profile.strangers().is_some());
         !account.is_anonymous && (has_own || self.hosts.strangers(account.jid.domain()) != StrangerPolicy::Deliver)
     }
 }
 
-/// A message as it is stored, and the bytes that it counts as.
+/// Serializes a message for storage and returns it with its quota cost in bytes.
 fn stored_form(message: &Stanza) -> (Vec<u8>, u64) {
     let mut stanza = Vec::with_capacity(message.size());
     message.write_standalone(&mut stanza);
@@ -277,7 +287,7 @@ fn stored_form(message: &Stanza) -> (Vec<u8>, u64) {
     (stanza, cost)
 }
 
-/// Text of a notice. It names senders, so that users can answer them with a client that has no commands.
+/// Builds the notice text. It lists the senders so that users can reply even if their client lacks ad-hoc commands.
 fn notice(senders: &[HeldSender]) -> String {
     let count: u64 = senders.iter().map(|sender| sender.messages).sum();
     let peers = senders.iter().map(|sender| sender.peer.as_str());
@@ -286,16 +296,16 @@ fn notice(senders: &[HeldSender]) -> String {
         named.push("…");
     }
     format!(
-        "Messages of strangers that are held for you: {count}, from {}. To get them, write to the sender or add the \
-         sender as a contact. The server's command \"Held messages\" shows them first. They are deleted after \
-         {HELD_DAYS} days.",
+        "Messages from strangers on hold for you: {count}, from {}. To receive them, write to the sender or add \
+         them as a contact. To preview them, use the server's \"Held messages\" command. Held messages are deleted \
+         after {HELD_DAYS} days.",
         named.join(", ")
     )
 }
 
 fn log_failure(result: Result<(), StorageError>) {
     if let Err(error) = result {
-        tracing::warn!(target: "router", %error, "could not check held messages; retrying at the user's next login");
+        tracing::warn!(target: "router", %error, "failed to check held messages; retrying at the user's next login");
         base::metrics::DATABASE_ERRORS.increment();
     }
 }

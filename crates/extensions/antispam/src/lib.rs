@@ -1,8 +1,8 @@
-//! Abuse prevention: the server's block list, stranger policies, rate limits and quotas for new accounts.
+//! Abuse prevention: the server-wide blocklist, stranger policies, rate limits and quotas for new accounts.
 //!
-//! Each field of [`Antispam`] is a component whose stages appear in the server's list of stages. The router, streams
-//! and services see only the traits [`AbuseControl`] and [`router::Blocklist`]. [`router::TrustPolicy`] decides who is
-//! a stranger.
+//! Each field of [`Antispam`] is a component that contributes stages to the routing pipeline. The router, streams and
+//! services see only the [`AbuseControl`] and [`router::Blocklist`] traits. [`router::TrustPolicy`] decides who counts
+//! as a stranger.
 
 mod blocklist;
 mod held;
@@ -43,7 +43,7 @@ pub const LIMITS: &[&Limit] = &[
 
 /// The anti-abuse components of one node.
 pub struct Antispam {
-    /// The server's block list.
+    /// The server-wide blocklist.
     pub blocklist: Arc<ServerBlocklist>,
     /// Sender statistics.
     pub senders: Arc<Senders>,
@@ -53,12 +53,12 @@ pub struct Antispam {
     pub strangers: Arc<Strangers>,
     /// Rate limits for remote strangers.
     pub remote_rates: Arc<RemoteRates>,
-    /// Quotas of young accounts and guests.
+    /// Quotas for new accounts and guests.
     pub young: Arc<YoungQuotas>,
 }
 
 impl Antispam {
-    /// Creates the components, and connects them to their counterparts on other nodes.
+    /// Creates the components and connects them to their counterparts on other nodes.
     #[must_use]
     pub fn new(core: &Core) -> Arc<Self> {
         core.services.connect(Arc::new(blocklist::BlocklistService));
@@ -79,15 +79,15 @@ impl Antispam {
         })
     }
 
-    /// The components that were plugged into `router`.
+    /// Returns the instance installed in `router`.
     ///
     /// # Panics
     ///
-    /// If the router was assembled with another [`AbuseControl`].
+    /// Panics if the router was built with a different [`AbuseControl`].
     #[must_use]
     pub fn of(router: &Router) -> &Self {
         let control: &dyn Any = router.abuse_control();
-        control.downcast_ref().expect("the router was assembled with Antispam")
+        control.downcast_ref().expect("router should have been built with Antispam")
     }
 }
 

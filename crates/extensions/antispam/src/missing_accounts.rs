@@ -1,5 +1,6 @@
-//! Quotas of accounts that do not exist. They fill like those of real accounts, so that a refusal does not tell a
-//! stranger which accounts exist.
+//! Quota tracking for nonexistent accounts.
+//!
+//! These quotas fill up just like real ones, so that strangers cannot use rejections to enumerate accounts.
 
 use std::collections::HashMap;
 
@@ -7,25 +8,26 @@ use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::Jid;
 
-/// Size of all that is remembered, in bytes. Beyond it, everything is forgotten.
+/// Memory limit in bytes. Exceeding it clears the whole table.
 const BYTES_MAX: usize = 16 << 20;
-/// Size of one entry without its addresses, in bytes.
+/// Per-entry overhead in bytes, excluding the JIDs.
 const ENTRY_BYTES: usize = 300;
 
 pub(crate) const REMEMBERED: Limit = Limit {
     name: "missing_accounts",
-    subject: "Counts of the offline messages, held messages or contact requests for accounts that do not exist",
+    subject: "Quota counters for offline messages, held messages or contact requests to nonexistent accounts",
     unit: Unit::Bytes,
-    bounds: &[("server", Bound::Fixed(BYTES_MAX))],
-    excess: "All counts of that kind are forgotten.",
+    bounds: &[("node", Bound::Fixed(BYTES_MAX))],
+    excess: "All counters of that kind are reset.",
 };
 
-/// Usage of one quota, by the bare JID of the account.
+/// Usage of one quota, keyed by the account's bare JID, along with the table's size in bytes.
 #[derive(Default)]
 pub struct MissingAccounts<T>(Mutex<(HashMap<Jid, T>, usize)>);
 
 impl<T: Default> MissingAccounts<T> {
-    /// Lets `take` count something of a sender for an account. Both return whether there is room.
+    /// Calls `take` to charge `sender` against the quota of `account`. Returns the closure's result, which is `true` if
+    /// the quota had room.
     pub fn take(&self, account: &Jid, sender: &Jid, take: impl FnOnce(&mut T) -> bool) -> bool {
         let (accounts, bytes) = &mut *self.0.lock();
         if *bytes > BYTES_MAX {

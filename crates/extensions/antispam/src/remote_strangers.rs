@@ -1,7 +1,7 @@
-//! Rates at which a remote domain may write to accounts that do not know the sender.
+//! Rate limits for stanzas from remote strangers.
 //!
-//! An excess is refused, not delayed: the stanzas of contacts come on the same streams. Accounts that do not exist count
-//! like all others, so the rates do not show which ones exist.
+//! Excess stanzas are rejected rather than throttled, because stanzas from contacts share the same streams. Nonexistent
+//! recipients count like any other, so the limits cannot be used to enumerate accounts.
 
 use std::sync::Arc;
 
@@ -15,51 +15,52 @@ use tokio::time::Instant;
 
 use crate::Senders;
 
-/// Stanzas of one domain that nobody reads. People who meet in a room fetch each other's avatars and keys.
+/// Per-domain rate for stanzas that users never see. It is generous because room occupants fetch each other's avatars
+/// and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
-/// Messages of one address from the reserve of its domain. The rate is so low that a few addresses cannot empty that.
+/// Rate at which one JID may draw on its domain's reserve, low enough that a few JIDs cannot exhaust it.
 const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
 
-const ADDRESS_AT_LIMIT: &str = "your address sends too much to people who do not know you; try again later";
-const DOMAIN_AT_LIMIT: &str = "your domain sends too much to people who do not know the sender; try again later";
+const ADDRESS_AT_LIMIT: &str = "you are sending too much to users who do not know you; try again later";
+const DOMAIN_AT_LIMIT: &str = "your domain is sending too much to users who do not know the sender; try again later";
 
 pub(crate) const MESSAGES: Limit = Limit {
     name: "s2s_stranger_messages",
-    subject: "Messages and contact requests in an hour, from other servers to accounts that do not know the sender",
+    subject: "Messages and contact requests per hour from strangers on remote servers",
     unit: Unit::Count,
     bounds: &[
         ("remote domain", Bound::Property("s2s.stranger_messages")),
-        ("remote address", Bound::PartOf("s2s.stranger_messages", 2)),
+        ("remote JID", Bound::PartOf("s2s.stranger_messages", 2)),
         (
-            "remote address, when its domain has only the reserve",
+            "remote JID, once its domain is down to the reserve",
             Bound::Rate(RESERVE_RATE),
         ),
     ],
-    excess: "The stanza is refused.",
+    excess: "The stanza is rejected.",
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "s2s_stranger_requests",
-    subject: "IQs, chat states and requested notifications, from other servers to accounts that do not know the sender",
+    subject: "IQs, chat states and solicited notifications from strangers on remote servers",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
-    excess: "The stanza is refused.",
+    excess: "The stanza is rejected.",
 };
 pub(crate) const PRESENCE: Limit = Limit {
     name: "s2s_stranger_presence",
-    subject: "Presence from other servers to accounts that do not know the sender",
+    subject: "Presence from strangers on remote servers",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
-    excess: "The presence is dropped. An error would show that the account is online.",
+    excess: "The presence is dropped, because an error would reveal that the account is online.",
 };
 
-/// Rates by registrable domain, or by bare JID.
+/// Rate limiters keyed by registrable domain or bare JID.
 pub(crate) struct RemoteStrangers {
     domain_messages: KeyedRate<String>,
     address_messages: KeyedRate<String>,
-    /// Messages that each address has taken from the reserve of its domain.
+    /// Messages that each JID has drawn from its domain's reserve.
     reserve_messages: KeyedRate<String>,
     requests: KeyedRate<String>,
-    /// It counts only for accounts that are online. So its sender must not be able to measure it.
+    /// Charged only when the recipient is online, so senders must not be able to observe this limiter.
     presence: KeyedRate<String>,
 }
 
@@ -76,21 +77,24 @@ impl Default for RemoteStrangers {
 }
 
 impl RemoteStrangers {
-    /// Counts a message, if the rates of its sender and of the domain both have room. The last tenth of the domain's
-    /// burst is a reserve, of which each address gets little. So spammers do not shut out the others of their domain.
+    /// Admits a message if both the sender and its domain are within their rate limits.
+    ///
+    /// The last tenth of the domain's burst is a reserve that each JID can only draw on slowly, so spammers cannot
+    /// starve other users on their domain.
     ///
     /// # Errors
-    /// The text for the sender.
+    /// Returns the error text for the sender.
     fn admit_message(&self, sender: &Jid, per_hour: u32, now: std::time::Instant) -> Result<(), &'static str> {
         let half = per_hour.div_ceil(2);
         let domain_rate = |burst| Rate::per(per_hour, 3600, burst);
-        // By default one address can invite 2,000 people at once.
+        // With the default rate, one JID can invite 2,000 users in a single burst.
         let address_rate = Rate::per(half, 3600, half - half / 5);
         let (address, domain) = (sender.bare_str(), sender.registrable_domain());
         let refuse = |text| {
             MESSAGES.count_refusal();
             text
         };
+
         let mut of_address = self.address_messages.bucket(address, address_rate);
         of_address.try_spend(now, 1).map_err(|_| refuse(ADDRESS_AT_LIMIT))?;
         let mut of_reserve = self.reserve_messages.bucket(address, RESERVE_RATE);
@@ -100,6 +104,7 @@ impl RemoteStrangers {
         }
         let spent = self.domain_messages.try_spend(domain, domain_rate(half), now, 1);
         spent.map_err(|_| DOMAIN_AT_LIMIT)?;
+
         self.address_messages.merge(address, of_address, now);
         self.reserve_messages.merge(address, of_reserve, now);
         Ok(())
@@ -131,11 +136,12 @@ impl RemoteRates {
         self.admit_remote_stranger(flow, flow.recipient.as_deref()).into()
     }
 
-    /// Counts a stanza for a local address, if it is from a remote stranger. `account` has its profile loaded; `None`: the
-    /// recipient does not exist. Returns false if the stanza must be dropped.
+    /// Charges a stanza from a remote stranger against the rate limits. Returns `false` if it must be silently dropped.
+    ///
+    /// `account` is the local recipient with its profile loaded, or `None` if the recipient does not exist.
     ///
     /// # Errors
-    /// `resource-constraint` if the sender has reached a limit.
+    /// Returns `resource-constraint` if the sender has reached a limit.
     fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
         let is_new = flow.sender.is_none() && flow.hops == 0 && !flow.is_counted && !flow.is_bounce;
         let is_remote = |sender: &&Jid| is_new && !self.services.is_local(sender.domain());
@@ -150,11 +156,12 @@ impl RemoteRates {
         if trust != Trust::RemoteStranger {
             return Ok(true);
         }
+
         let (rates, now) = (&self.rates, Instant::now().into_std());
         let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
         let view = StanzaView::new(&flow.stanza);
         let (limit, admitted) = match flow.stanza.kind {
-            // Users ask strangers, and must get the answers.
+            // Responses to a user's own requests must always get through.
             Kind::Iq(IqType::Result | IqType::Error) => return Ok(true),
             Kind::Message(MessageType::Error) | Kind::Presence(PresenceType::Error) if !view.is_visible() => {
                 return Ok(true);
@@ -172,17 +179,18 @@ impl RemoteRates {
             }
             _ => (&REQUESTS, admit(&rates.requests).then_some(()).ok_or(DOMAIN_AT_LIMIT)),
         };
+
         let Err(text) = admitted else { return Ok(true) };
         self.senders.note_excess(sender, limit);
         self.tracer.trace_flow(flow, router::Step::RateExceeded);
-        // A room reports only this error to the author.
+        // This is the only error that a room passes back to the author.
         if relayed_for.is_some() {
             return Err(over_quota());
         }
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
-    /// The user for whom a local service relays a message that the account did not ask for, such as an invitation.
+    /// Returns the user on whose behalf a local service is relaying an unsolicited message, such as an invitation.
     fn relayed_for<'f>(&self, flow: &'f Flow<'_>, account: Option<&Account>) -> Option<&'f Jid> {
         let initiator = flow.initiator.as_ref()?;
         let message = &flow.stanza;
@@ -193,7 +201,7 @@ impl RemoteRates {
     }
 }
 
-/// Whether a stanza takes the recipient's attention or storage without having been requested.
+/// Returns whether a stanza makes an unsolicited claim on the recipient's attention or storage.
 fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
     match view.stanza().kind {
         Kind::Message(_) if should_store(view.stanza()) => true,
@@ -212,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    /// Sends until one is refused. Returns the number of admitted messages, and the text of the refusal.
+    /// Sends messages until one is rejected. Returns the number admitted and the error text.
     fn flood(rates: &RemoteStrangers, user: &str, now: Instant) -> (usize, &'static str) {
         let sender = format!("{user}@big.example").parse().unwrap();
         let refusal = |count| Some((count, rates.admit_message(&sender, 5_000, now).err()?));

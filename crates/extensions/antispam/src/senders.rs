@@ -1,6 +1,6 @@
-//! Counts of senders that write to strangers or hit limits. The operator must learn who they are.
+//! Statistics that let operators identify senders who contact strangers or hit limits.
 //!
-//! Each node counts in memory, by [origin](TrustPolicy::origin). Stanzas between contacts are not counted.
+//! Each node keeps in-memory counters per [origin](TrustPolicy::origin). Stanzas between contacts are not counted.
 
 mod counts;
 mod table;
@@ -27,24 +27,24 @@ pub(crate) const LOG_LINES: Limit = Limit {
     subject: "Log lines about a sender that hits limits",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(LOG_RATE))],
-    excess: "The line is left out.",
+    excess: "The line is suppressed.",
 };
 
 /// Maximum number of senders in a list.
 const LISTED_MAX: usize = 300;
-/// Timeout for the counts of another node.
+/// Timeout for fetching a peer's counters.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Counts of the last 30 to 60 minutes, summed over all nodes.
+/// Sender statistics for the last 30 to 60 minutes, summed across all nodes.
 #[derive(Debug, Clone, Default)]
 pub struct SenderList {
-    /// The senders with a [suspicion](SenderCounts::suspicion), then the busiest others. At most 300.
+    /// Up to 300 senders: [suspicious](SenderCounts::suspicion) ones first, then the busiest of the rest.
     pub senders: Vec<SenderCounts>,
     /// IDs of the nodes that did not respond.
     pub unreachable_nodes: Vec<u64>,
 }
 
-/// Asks another node for its counts.
+/// Requests a peer's counters.
 #[derive(Serialize, Deserialize)]
 struct ListSenders;
 
@@ -52,7 +52,7 @@ base::rpc::requests! {
     "senders.list": ListSenders => Vec<SenderCounts>;
 }
 
-/// Per-origin statistics of senders that write to strangers or hit limits.
+/// Per-origin statistics on senders that contact strangers or hit limits.
 pub struct Senders {
     hosts: Arc<Hosts>,
     trust_policy: Arc<TrustPolicy>,
@@ -72,14 +72,16 @@ impl Senders {
         }
     }
 
-    /// Notes that a sender has hit a limit. Many of these cause a warning, so do not call it for ordinary waits.
-    /// Nor call it for a total that senders share: whoever is refused there need not have filled it.
+    /// Records that `sender` has hit a limit.
+    ///
+    /// Repeated violations raise a warning, so do not call this for routine throttling, or for shared limits, where the
+    /// rejected sender may not be the one that exhausted them.
     pub(crate) fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.count(sender, |counts| counts.add_excess(limit.name));
         let origin = self.trust_policy.origin(sender);
         let logged = &self.logged;
         if logged.try_spend(origin, LOG_RATE, Instant::now().into_std(), 1).is_ok() {
-            tracing::warn!(target: "router", origin, limit = limit.name, "a sender has hit a limit");
+            tracing::warn!(target: "router", origin, limit = limit.name, "sender hit a limit");
         }
     }
 
@@ -103,8 +105,10 @@ impl Senders {
         Verdict::Continue
     }
 
-    /// Counts a stanza for a local address if its sender is a stranger. `account` is `None` if it does not exist:
-    /// whoever guesses addresses sends many such stanzas.
+    /// Counts a stanza from a stranger to a local JID.
+    ///
+    /// `account` is `None` for nonexistent recipients, which still count because a sender guessing JIDs hits many of
+    /// them.
     fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
         let is_known = |from: &Jid| {
             account.is_some_and(|account| from.bare_str() == account.jid.as_str() || account.knows(from.bare_str()))
@@ -113,6 +117,7 @@ impl Senders {
         if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
             return;
         }
+
         let view = self.trust_policy.view(&flow.stanza);
         let Some(author) = view.author().filter(|author| !is_known(author)) else {
             return;
@@ -142,7 +147,7 @@ impl Senders {
         });
     }
 
-    /// Lists the senders that write to strangers or hit limits, on all nodes.
+    /// Lists the senders that contact strangers or hit limits, across all nodes.
     pub async fn list(&self) -> SenderList {
         let (answers, unreachable_nodes) = self.forwarder.gather(&ListSenders, REQUEST_TIMEOUT).await;
         let mut sums: HashMap<String, SenderCounts> = HashMap::new();

@@ -1,7 +1,8 @@
-//! The policy of a host or an account for strangers: their messages are delivered, held or refused. `held` stores and
-//! releases the held ones.
+//! Per-host and per-account stranger policies, which deliver, hold or reject messages from strangers. The `held` module
+//! stores and releases held messages.
 //!
-//! Contact requests always arrive, or nobody could become a contact. Their text is treated like a message.
+//! Contact requests are always delivered, since a stranger could otherwise never become a contact. Any text they carry
+//! is treated as a message.
 
 use std::sync::Arc;
 
@@ -14,20 +15,20 @@ use storage::{Storage, StrangerPolicy};
 
 use crate::{Quarantine, Senders};
 
-/// Treatment of a message that is not delivered.
+/// How to handle a message that is withheld from its recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Treatment {
     Hold,
     Refuse,
 }
 
-/// What a stranger policy does with a message.
+/// The outcome of applying a stranger policy to a message.
 enum Judgement {
     Deliver,
-    /// An error is delivered with nothing but its condition.
+    /// Deliver an error stripped down to its condition.
     StripError,
     Drop,
-    /// Holds or refuses the message from this author.
+    /// Hold or reject the message from the given author.
     Withhold(Treatment, Jid),
 }
 
@@ -51,21 +52,21 @@ impl Strangers {
         }
     }
 
-    /// Stage: applies the recipient's policy to a message. An account that does not exist has the policy of its host,
-    /// so that the sender does not notice.
+    /// Stage: applies the recipient's policy to a message. Nonexistent accounts use their host's policy, so senders
+    /// cannot distinguish them from real ones.
     pub fn screen_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = flow.addressee() else {
             return Verdict::Continue;
         };
         if let Some(id) = flow.held_id {
-            // The filters would have removed the time from a remote sender's message.
+            // Add the delay stamp only now, because the filters would have stripped it from a remote sender's message.
             let sent_at = self.storage.clock().time_of(id);
             let host = to.to_domain();
             add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
             return Verdict::Continue;
         }
         let policy = self.stranger_policy(flow.recipient.as_ref(), to);
-        // A stanza with hops has passed this on another node.
+        // A forwarded stanza has already been screened on another node.
         if policy == StrangerPolicy::Deliver || flow.hops > 0 {
             return Verdict::Continue;
         }
@@ -93,7 +94,8 @@ impl Strangers {
             return Judgement::Deliver;
         };
         if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
-            // The user did not ask for a notification that somebody else caused, as by subscribing the user to a node.
+            // A notification triggered by a third party, for example by subscribing the user to a PubSub node, is
+            // unsolicited.
             return match account.zip(flow.initiator()) {
                 Some((account, cause)) if treatment(policy, self.trust_policy.trust(account, cause)).is_some() => {
                     Judgement::Drop
@@ -109,7 +111,7 @@ impl Strangers {
         let Some(treatment) = treatment(policy, trust) else {
             return Judgement::Deliver;
         };
-        // What a local room or pubsub service says itself is no text of a stranger.
+        // Messages that a local room or PubSub service originates contain no text from a stranger.
         let is_of_service = author.is_bare() && self.trust_policy.is_relay(author);
         let is_wanted = account.is_some_and(|it| is_invitation_of_contact(it, message) || is_solicited(it, &view));
         if is_of_service || is_wanted {
@@ -128,15 +130,15 @@ impl Strangers {
         if !view.is_notification() {
             return Judgement::Withhold(treatment, author.clone());
         }
-        // OMEMO in a group needs the device lists of members who are not contacts.
+        // OMEMO group chats need the device lists of members who are not contacts.
         match view.content() == Content::Metadata && flow.initiator().is_none() {
             true => Judgement::Deliver,
             false => Judgement::Drop,
         }
     }
 
-    /// Stage: applies the recipient's policy to available, unavailable and error presence. That of a stranger keeps
-    /// only its capabilities (XEP-0115), which a call needs, or its error condition.
+    /// Stage: applies the recipient's policy to available, unavailable and error presence. A stranger's presence is
+    /// stripped down to its error condition or its entity capabilities (XEP-0115), which calls depend on.
     pub fn screen_presence<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(account) = &flow.recipient else {
             return Verdict::Continue;
@@ -154,15 +156,18 @@ impl Strangers {
         Verdict::Continue
     }
 
-    /// Stage: applies the recipient's policy to a subscription stanza. That of a stranger goes on without its contents.
+    /// Stage: applies the recipient's policy to a subscription stanza. A stranger's stanza is delivered without its
+    /// payload.
     pub fn screen_subscription<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = &flow.stanza.to else {
             return Verdict::Continue;
         };
         let account = flow.recipient.as_ref();
         let policy = self.stranger_policy(account, to);
-        let from = flow.stanza.from.as_ref().filter(|_| policy != StrangerPolicy::Deliver);
-        let Some(from) = from.map(Jid::to_bare) else {
+        if policy == StrangerPolicy::Deliver {
+            return Verdict::Continue;
+        }
+        let Some(from) = flow.stanza.from.as_ref().map(Jid::to_bare) else {
             return Verdict::Continue;
         };
         let trust = account.map_or_else(
@@ -172,35 +177,42 @@ impl Strangers {
         let Some(treatment) = treatment(policy, trust) else {
             return Verdict::Continue;
         };
+
         let text = flow.stanza.find("status", ns::CLIENT).map(Child::text);
-        // XEP-0379: the token of the user's own invitation still works. It is written anew, without other contents.
+        // XEP-0379: keep the token from the user's own invitation, but rebuild the element so it carries nothing else.
         let token = protocol::xep::pre_auth::token(&flow.stanza);
         let token = token.map(|token| Element::new("preauth", ns::PRE_AUTH).attr("token", token));
         flow.stanza.children = token.iter().map(Child::from_element).collect();
-        let Some(text) = text.filter(|_| flow.stanza.kind == Kind::Presence(PresenceType::Subscribe)) else {
+        if flow.stanza.kind != Kind::Presence(PresenceType::Subscribe) {
+            return Verdict::Continue;
+        }
+        let Some(text) = text else {
             return Verdict::Continue;
         };
+
         let message = Stanza::message(MessageType::Chat).from(from.clone()).to(to.to_bare());
         let message = message.child(&Element::new("body", ns::CLIENT).text(text));
         let effects = &mut flow.effects;
         Verdict::wait(async move {
             if let Err(error) = self.withhold(router, treatment, account, &from, message.clone()).await {
                 let why = error.text.as_deref().unwrap_or_default();
-                let text = format!("your contact request was passed on without its text: {why}");
+                let text = format!("your contact request was delivered without its text: {why}");
                 effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
             }
             Ok(true)
         })
     }
 
-    /// Stage: counts a client's stanza to a remote stranger, and notes whether it may release held messages.
+    /// Stage: counts a client's stanza to a remote stranger and flags stanzas that may release held messages.
     pub fn watch_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         flow.may_add_contact = self.note_outgoing(flow);
         Verdict::Continue
     }
 
-    /// Counts the stanza of a client if it is for a remote stranger. Returns whether it may make a contact of somebody
-    /// whose messages are held. Call it before the recipient is noted as a contact.
+    /// Counts a client's stanza if it is addressed to a remote stranger. Returns whether it may turn a sender of held
+    /// messages into a contact.
+    ///
+    /// Must be called before the recipient is recorded as a contact.
     fn note_outgoing(&self, flow: &Flow<'_>) -> bool {
         let Some(account) = flow.sender.map(|sender| &sender.account) else {
             return false;
@@ -230,7 +242,7 @@ impl Strangers {
         own.unwrap_or_else(|| self.hosts.strangers(to.domain()))
     }
 
-    /// Holds a message, or returns the error that refuses it.
+    /// Holds a message, or returns the error to reject it with.
     async fn withhold(
         &self,
         router: &Arc<Router>,
@@ -239,12 +251,12 @@ impl Strangers {
         author: &Jid,
         mut message: Stanza,
     ) -> Result<(), StanzaError> {
-        // It is released later, when the user may be offline or have other sessions.
+        // By the time the message is released, the user may be offline or have different sessions.
         message.to = message.to.as_ref().map(Jid::to_bare);
         if message.kind == Kind::Message(MessageType::Headline) {
             message.kind = Kind::Message(MessageType::Normal);
         }
-        // A private message in a room is not held: the nickname may soon be another person's.
+        // Never hold a MUC private message, because the nickname may soon belong to someone else.
         let can_hold = should_store(&message) && !self.trust_policy.is_relay(author);
         match account {
             _ if treatment == Treatment::Refuse || !can_hold => Err(refused()),
@@ -264,8 +276,9 @@ fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
     }
 }
 
-/// Whether a remote room passes on the invitation of a contact (XEP-0045 §7.8.2). A room is believed only about the
-/// users of its own server: one at `conference.example.org` about those of `example.org`.
+/// Returns whether a remote room is relaying an invitation from a contact (XEP-0045 §7.8.2).
+///
+/// A room can only vouch for users on its own server: `conference.example.org` for `example.org`, for example.
 fn is_invitation_of_contact(account: &Account, message: &Stanza) -> bool {
     let inviters = inviters(message);
     let (Some(room), [inviter]) = (&message.from, inviters.as_slice()) else {
@@ -277,6 +290,6 @@ fn is_invitation_of_contact(account: &Account, message: &Stanza) -> bool {
 }
 
 fn refused() -> StanzaError {
-    let text = "the recipient takes messages only from contacts; ask to become one";
+    let text = "the recipient only accepts messages from contacts; send a contact request first";
     StanzaError::with_text(Condition::PolicyViolation, text).of_type(protocol::ErrorType::Cancel)
 }

@@ -1,7 +1,8 @@
-//! Lower limits for young accounts, and for guests. Both cost a spammer next to nothing.
+//! Stricter limits for new accounts and guests, both of which are cheap for spammers to obtain.
 //!
-//! An account is young for some days after its user has registered it. A guest has a new JID at each login, so the guests
-//! of one IP address count together. The database does the counting, for all nodes. Other accounts pay nothing for this.
+//! A self-registered account counts as new for its first few days. Guests get a fresh JID at every login, so all guests
+//! from one IP address share a quota. Usage is counted in the database and is therefore cluster-wide. Established
+//! accounts incur no overhead.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,39 +20,39 @@ const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
 const ROOMS_PER_DAY: u32 = 3;
 const UPLOAD_BYTES_PER_DAY: u32 = 100 * 1024 * 1024;
-/// Recipients that are remembered in memory. The database knows the others.
+/// Maximum number of recipients cached in memory. The rest are looked up in the database.
 const KNOWN_MAX: usize = 256;
-/// Cost of a question to the database against the client's rate limit, in bytes.
+/// Bytes charged against the client's rate limit for each database query.
 const QUERY_COST: usize = 2048;
 
 pub(crate) const RECIPIENTS: Limit = Limit {
     name: "young_recipients",
-    subject: "New recipients in one hour who are not contacts",
+    subject: "New non-contact recipients per hour",
     unit: Unit::Count,
     bounds: &[(
-        "young account, or the guests of an IP address",
+        "new account, or all guests from one IP address",
         Bound::Property("registration.new_account_max_recipients"),
     )],
-    excess: "The stanza is refused, unless its recipient has written first. Receipts have a count of their own.",
+    excess: "The stanza is rejected unless the recipient wrote first. Receipts are counted separately.",
 };
 
 pub(crate) const ROOMS: Limit = Limit {
     name: "young_rooms",
-    subject: "Chat rooms created in one day",
+    subject: "Rooms created per day",
     unit: Unit::Count,
-    bounds: &[("young account", Bound::Fixed(ROOMS_PER_DAY as usize))],
+    bounds: &[("new account", Bound::Fixed(ROOMS_PER_DAY as usize))],
     excess: "The room is not created.",
 };
 
 pub(crate) const UPLOADS: Limit = Limit {
     name: "young_uploads",
-    subject: "Uploads in one day",
+    subject: "Uploads per day",
     unit: Unit::Bytes,
-    bounds: &[("young account", Bound::Fixed(UPLOAD_BYTES_PER_DAY as usize))],
-    excess: "The upload is refused.",
+    bounds: &[("new account", Bound::Fixed(UPLOAD_BYTES_PER_DAY as usize))],
+    excess: "The upload is rejected.",
 };
 
-/// Enforces the quotas of young accounts and guests.
+/// Enforces quotas for new accounts and guests.
 pub struct YoungQuotas {
     storage: Storage,
     hosts: Arc<Hosts>,
@@ -73,7 +74,7 @@ impl YoungQuotas {
         }
     }
 
-    /// Stage: enforces the new-recipient quota of young accounts and guests.
+    /// Stage: enforces the recipient quota for new accounts and guests.
     pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(sender) = flow.sender else {
             return Verdict::Continue;
@@ -87,11 +88,12 @@ impl YoungQuotas {
         })
     }
 
-    /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
-    /// here: the sender decides what is in its roster.
+    /// Charges a stanza's first-time, non-contact recipients against the quota.
+    ///
+    /// A recipient only counts as a contact if they have consented, because senders control their own rosters.
     ///
     /// # Errors
-    /// `policy-violation` if there are too many.
+    /// Returns `policy-violation` if the quota is exceeded.
     async fn count_new_recipients(
         &self,
         sender: &Session,
@@ -104,6 +106,7 @@ impl YoungQuotas {
         let is_service = |to: &Jid| to.local().is_none() && self.services.is_local(to.domain());
         let is_answer = is_automatic(stanza);
         let is_known = |to: &Jid| (limits.known.lock().get(to.as_str())).is_some_and(|only| is_answer || !only);
+
         let recipients = self.recipients(stanza);
         for to in &recipients {
             if is_contact(to.bare_str()) || is_service(to) || is_known(to) {
@@ -114,15 +117,16 @@ impl YoungQuotas {
             if !counted.map_err(|error| unavailable("counting a new recipient", &error))? {
                 let who = if account.is_anonymous { "guests" } else { "new accounts" };
                 let max = limits.recipients_per_hour;
-                let text = format!("{who} may write to {max} new addresses in an hour; try again later");
+                let text = format!("{who} can write to at most {max} new addresses per hour; try again later");
                 return Err(self.refuse_young(account, &RECIPIENTS, text));
             }
         }
         Ok(())
     }
 
-    /// Returns `false` if the recipient is one too many. Automatic answers have a count of their own. Otherwise strangers
-    /// could use up the quota of an account by writing to it.
+    /// Charges one recipient against the quota, returning `false` if it is exhausted.
+    ///
+    /// Automatic replies are counted separately, so that strangers cannot drain an account's quota by writing to it.
     async fn count_recipient(
         &self,
         sender: &Session,
@@ -151,7 +155,7 @@ impl YoungQuotas {
             known.insert(to.as_str().into(), is_answer);
             return Ok(true);
         }
-        // An administrator may have ended the limits since the login.
+        // An administrator may have lifted the limits since login.
         let has_ended = !account.is_anonymous && !self.accounts.is_young(account).await?;
         if has_ended {
             account.set_young_limits(None);
@@ -159,7 +163,8 @@ impl YoungQuotas {
         Ok(has_ended)
     }
 
-    /// Whether the archive of the sender has a message of this recipient. A room does not speak for its occupants.
+    /// Returns whether the sender's archive contains a message from `to`. Messages from a room do not count for its
+    /// occupants.
     async fn has_written_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
         let is_room =
             self.trust_policy.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
@@ -170,7 +175,7 @@ impl YoungQuotas {
         log.has_received_from(sender.account.id.into(), to.bare_str()).await
     }
 
-    /// The addresses at which somebody gets to see a stanza, or something that it causes.
+    /// Returns the JIDs that will see the stanza or a notification it triggers.
     fn recipients(&self, stanza: &Stanza) -> Vec<Jid> {
         let Some(to) = &stanza.to else {
             return named_recipients(stanza);
@@ -181,7 +186,7 @@ impl YoungQuotas {
             {
                 None
             }
-            // Each occupant of a room is a recipient. A domain of another server may have rooms.
+            // Keep the full JID so that each room occupant counts separately. Any remote domain may host rooms.
             Kind::Message(_) if !self.hosts.contains(to.domain()) => Some(to.clone()),
             Kind::Message(_) | Kind::Presence(PresenceType::Available | PresenceType::Subscribe) => Some(to.to_bare()),
             Kind::Presence(_) | Kind::Iq(_) => None,
@@ -189,7 +194,7 @@ impl YoungQuotas {
         direct.into_iter().chain(named_recipients(stanza)).collect()
     }
 
-    /// Counts an amount against a daily quota, if the account is young. Returns `false` if it exceeds `max`.
+    /// Charges `amount` against a new account's daily quota. Returns `false` if the total would exceed `max`.
     async fn count_daily(&self, account: &Account, limit: &Limit, amount: u64, max: u32) -> Result<bool, StanzaError> {
         let used = YoungUse {
             quota: &quota_of(account, limit),
@@ -201,7 +206,7 @@ impl YoungQuotas {
         let accounts = self.storage.accounts();
         let counted = async { Ok(!self.accounts.is_young(account).await? || accounts.count_young_use(&used).await?) };
         let counted = within_timeout(counted).await;
-        counted.map_err(|error| unavailable("checking the limits of a new account", &error))
+        counted.map_err(|error| unavailable("checking new-account limits", &error))
     }
 
     fn refuse_young(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {
@@ -213,26 +218,26 @@ impl YoungQuotas {
     /// Counts a room that an account is about to create.
     ///
     /// # Errors
-    /// `policy-violation` if the account is young, and has created too many.
+    /// Returns `policy-violation` if a new account has reached its daily room quota.
     pub(crate) async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
         if self.count_daily(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
             return Ok(());
         }
-        let text = format!("new accounts may create {ROOMS_PER_DAY} rooms in a day; try again tomorrow");
+        let text = format!("new accounts can create at most {ROOMS_PER_DAY} rooms per day; try again tomorrow");
         Err(self.refuse_young(account, &ROOMS, text))
     }
 
-    /// Counts a file of this size in bytes that an account is about to upload.
+    /// Counts a file of size `bytes` that an account is about to upload.
     ///
     /// # Errors
-    /// `policy-violation` if the account is young, and uploads too much.
+    /// Returns `policy-violation` if a new account would exceed its daily upload quota.
     pub async fn count_upload_if_young(&self, account: &Account, bytes: u64) -> Result<(), StanzaError> {
         if self.count_daily(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY).await? {
             return Ok(());
         }
         let mebibytes = UPLOAD_BYTES_PER_DAY >> 20;
         let text =
-            format!("new accounts may upload {mebibytes} MiB in a day; send a smaller file, or try again tomorrow");
+            format!("new accounts can upload at most {mebibytes} MiB per day; send a smaller file or try again tomorrow");
         Err(self.refuse_young(account, &UPLOADS, text))
     }
 }
@@ -241,7 +246,7 @@ fn quota_of(account: &Account, limit: &Limit) -> String {
     format!("{} account {}", limit.name, account.id.get())
 }
 
-/// Whether a client sends this message by itself, as a receipt or a bounce.
+/// Returns whether the stanza is a message that clients send automatically, such as a receipt or a bounce.
 fn is_automatic(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Error) => true,
@@ -250,8 +255,8 @@ fn is_automatic(stanza: &Stanza) -> bool {
     }
 }
 
-/// Those whom a room or a node informs because of a stanza: invitees (XEP-0045 §7.8.2), new members (§9.3), and new
-/// subscribers (XEP-0060 §8.8.2).
+/// Returns the JIDs that a room or PubSub node will notify as a result of `stanza`: invitees (XEP-0045 §7.8.2), new
+/// members (§9.3) and new subscribers (XEP-0060 §8.8.2).
 fn named_recipients(stanza: &Stanza) -> Vec<Jid> {
     let namespaces: &[&str] = match stanza.kind {
         Kind::Message(_) => &[ns::MUC_USER],
@@ -261,7 +266,7 @@ fn named_recipients(stanza: &Stanza) -> Vec<Jid> {
     let named = |element: &Element| {
         let address = match element.name.as_str() {
             "invite" | "decline" => element.get("to"),
-            // Bans and removals are a defence.
+            // Bans and removals are defensive, so they are not counted.
             "item" if !matches!(element.get("affiliation"), Some("outcast" | "none")) => element.get("jid"),
             "subscription" if element.get("subscription") != Some("none") => element.get("jid"),
             _ => None,

@@ -1,4 +1,4 @@
-//! XEP-0191: Blocking Command. No stanza passes between an account and the addresses that it blocks.
+//! XEP-0191: Blocking Command. No stanza passes between an account and the JIDs it blocks, in either direction.
 
 mod privacy_lists;
 
@@ -26,13 +26,14 @@ use crate::{
     reports,
 };
 
-/// Manages block lists, and filters stanzas in both directions.
+/// Manages users' blocklists and filters their inbound and outbound stanzas.
 pub(crate) struct Blocking {
     settings: LiveSettings,
+    /// Offline queue usage, which must be recounted after a blocked sender's messages are deleted.
     quota: Arc<Quota>,
 }
 
-/// Flag of sessions that requested the block list, and so get its changes (§3.3).
+/// Session flag: the client has requested the blocklist and therefore receives blocklist pushes (§3.3).
 const INTERESTED: &str = ns::BLOCKING;
 
 impl Blocking {
@@ -104,13 +105,14 @@ impl Feature for Blocking {
         end_directed(cx, account).await;
     }
 
-    /// The block list was changed on another node, which has informed the contacts. This node handles what only it
-    /// knows: the presence that sessions here see, and their directed presence.
+    /// Handles a blocklist change made on another node. That node has already notified the contacts, which leaves the
+    /// node-local state: the presence that local sessions see, and their directed presence.
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_announced(cx, account, &push).await;
         let Some(unblocked) = push.find("unblock", ns::BLOCKING) else {
             return end_directed(cx, account).await;
         };
+
         let unblocked = unblocked.to_element();
         let is_all = unblocked.elements().next().is_none();
         let named: HashSet<Jid> = unblocked
@@ -125,7 +127,7 @@ impl Feature for Blocking {
     }
 }
 
-/// §3.7: an account cannot send stanzas to an address that it blocks.
+/// Rejects stanzas that an account sends to a JID it has blocked (§3.7).
 fn filter_sent(flow: &Flow<'_>) -> FilterResult {
     let (Some(sender), Some(to)) = (flow.sender, &flow.stanza.to) else {
         return FilterResult::Continue;
@@ -138,7 +140,7 @@ fn filter_sent(flow: &Flow<'_>) -> FilterResult {
     FilterResult::Refuse(error.of_type(ErrorType::Cancel).with_application(blocked))
 }
 
-/// §3.6: to a blocked sender, the account looks offline.
+/// Makes the account appear offline to blocked senders (§3.6).
 fn filter_received(flow: &Flow<'_>) -> FilterResult {
     let (Some(account), Some(from)) = (&flow.recipient, &flow.stanza.from) else {
         return FilterResult::Continue;
@@ -146,7 +148,7 @@ fn filter_received(flow: &Flow<'_>) -> FilterResult {
     if !is_blocked(account, from) {
         return FilterResult::Continue;
     }
-    // Many rooms remove an occupant for an error. That must not be the price of blocking one nickname.
+    // Many rooms kick an occupant who returns an error, so drop silently if only one nickname is blocked.
     let is_from_room = flow.stanza.kind == Kind::Message(MessageType::Groupchat) || flow.stanza.has("x", ns::MUC_USER);
     match flow.stanza.kind {
         Kind::Message(_) if is_from_room && !is_blocked(account, &from.to_bare()) => FilterResult::Drop,
@@ -157,14 +159,14 @@ fn filter_received(flow: &Flow<'_>) -> FilterResult {
     }
 }
 
-/// Whether `account` blocks `other`. An account never blocks itself (§5) or its own server: blocking the server's
-/// domain blocks the other users there.
+/// Returns whether `account` blocks `other`. An account never blocks itself (§5) or its own server, so blocking its own
+/// domain only affects the other users there.
 fn is_blocked(account: &Account, other: &Jid) -> bool {
     let is_own = other.bare_str() == account.jid.as_str() || other.as_str() == account.jid.domain();
     !is_own && account.loaded().is_some_and(|profile| profile.blocked().matches(other))
 }
 
-/// §3.2: returns the block list. Later changes are pushed after this answer.
+/// Returns the blocklist (§3.2). Pushes for later changes are ordered after this response.
 async fn list(request: &Request) -> Answer {
     if request.is_set() {
         return Err(errors::wrong_type());
@@ -185,11 +187,12 @@ async fn list(request: &Request) -> Answer {
 }
 
 impl Blocking {
-    /// §3.3: adds addresses to the block list, and deletes their messages and requests that wait.
+    /// Adds `jids` to the blocklist (§3.3) and deletes their undelivered messages and pending subscription requests.
     async fn block(&self, cx: &Context, account: &Account, jids: &[Jid]) -> Answer {
         if jids.is_empty() {
-            return Err(StanzaError::with_text(Condition::BadRequest, "no address to block"));
+            return Err(StanzaError::with_text(Condition::BadRequest, "no JID to block"));
         }
+
         let before = cx.watchers(account);
         let BlockingSettings { max_items, max_bytes } = self.settings.load().blocking;
         let quota = ListQuota {
@@ -203,23 +206,25 @@ impl Blocking {
             .map_err(|error| errors::storage(cx, "blocking", &error, Condition::PolicyViolation))?;
         push_change(cx, account, &change_push(account, "block", jids));
         drop(pushes);
+
         for contact in before.difference(&cx.watchers(account)) {
             hide(cx, account, contact).await;
         }
         end_directed(cx, account).await;
-        // After an error the block still holds: replays leave out what a blocked address has sent.
+
+        // The block is effective even if this fails, because replays skip stanzas from blocked JIDs.
         if let Err(error) = Antispam::of(cx.router())
             .blocklist
             .remove_waiting(account, &|sender| is_blocked(account, sender))
             .await
         {
-            tracing::warn!(target: "blocking", %error, "could not delete the messages and requests of a blocked address");
+            tracing::warn!(target: "blocking", %error, "failed to delete pending messages and requests from blocked JID");
         }
         self.quota.forget(account.id);
         Ok(None)
     }
 
-    /// §3.4, §3.5: removes addresses from the block list, or all.
+    /// Removes `addresses` from the blocklist (§3.4), or clears the list if none are given (§3.5).
     async fn unblock(&self, cx: &Context, account: &Account, addresses: &[String]) -> Answer {
         let (watched_before, watchers_before) = (cx.watched(account), cx.watchers(account));
         let pushes = account.push_lock().await;
@@ -229,6 +234,7 @@ impl Blocking {
             .map_err(|error| errors::storage(cx, "unblocking", &error, Condition::PolicyViolation))?;
         push_change(cx, account, &change_push(account, "unblock", addresses));
         drop(pushes);
+
         for contact in cx.watchers(account).difference(&watchers_before) {
             show(cx, account, contact).await;
             cx.watcher_added(account, contact).await;
@@ -241,20 +247,20 @@ impl Blocking {
     }
 }
 
-/// A push of addresses that were added to the block list or removed from it: `block` or `unblock`.
+/// Builds a blocklist push. `name` is the payload element, either `block` or `unblock`.
 fn change_push<T: AsRef<str>>(account: &Account, name: &str, addresses: impl IntoIterator<Item = T>) -> Stanza {
     let change = Element::new(name, ns::BLOCKING).children_from(addresses.into_iter().map(item));
     push::new_push(&account.jid).child(&change)
 }
 
-/// Sends a change to the account's sessions that requested the block list, on all nodes.
+/// Pushes a change to the account's interested sessions on all nodes.
 fn push_change(cx: &Context, account: &Account, push: &Stanza) {
     push_to_local(cx, account, push);
     cx.send_to_nodes("blocking", [&account.jid], push);
 }
 
-/// Pushes a change that another node has made. Notices of two nodes can arrive in any order. So an address is left out
-/// if a later change has blocked or unblocked it again.
+/// Pushes a change made on another node. Notifications from different nodes can arrive out of order, so this skips any
+/// JID for which the change has since been reversed.
 async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
     let _pushes = account.push_lock().await;
     let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded()) else {
@@ -274,7 +280,7 @@ async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
     }
 }
 
-/// Pushes the addresses that were blocked or unblocked since `before` to the sessions of this node.
+/// Pushes the JIDs that were blocked or unblocked since `before` to local sessions.
 async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
     let _pushes = account.push_lock().await;
     let Some(profile) = account.loaded() else { return };
@@ -309,7 +315,7 @@ async fn end_directed(cx: &Context, account: &Account) {
     }
 }
 
-/// The addresses to block.
+/// Parses the JIDs in a `<block/>` request.
 fn jids(request: &Request) -> Result<Vec<Jid>, StanzaError> {
     let items = items(request)?;
     items
@@ -317,7 +323,8 @@ fn jids(request: &Request) -> Result<Vec<Jid>, StanzaError> {
         .collect()
 }
 
-/// The addresses to unblock. One that the present rules refuse may be on the list from an earlier time.
+/// Parses the JIDs in an `<unblock/>` request. An invalid JID is accepted if it is on the blocklist, since it may
+/// predate the current validation rules.
 fn listed_addresses(request: &Request, account: &Account) -> Result<Vec<String>, StanzaError> {
     let stored = |address: &str| match address.parse::<Jid>() {
         Ok(jid) => Some(jid.to_string()),
@@ -342,7 +349,7 @@ fn items(request: &Request) -> Result<impl Iterator<Item = &Element>, StanzaErro
 }
 
 fn malformed() -> StanzaError {
-    StanzaError::with_text(Condition::JidMalformed, "an item has no valid jid")
+    StanzaError::with_text(Condition::JidMalformed, "item has a missing or invalid JID")
 }
 
 fn item(address: impl AsRef<str>) -> Element {

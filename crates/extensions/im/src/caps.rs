@@ -5,7 +5,7 @@ use router::{Disco, Feature, Features, Xep};
 
 use crate::host_info::{NODE, host_info};
 
-/// Puts a hash of the server's disco#info into its stream features.
+/// Advertises a hash of the server's disco#info in the stream features.
 pub(crate) struct Caps;
 
 impl Feature for Caps {

@@ -1,4 +1,4 @@
-//! Tells the users of a host that it has a compliance archive: each account once, and guests at each login.
+//! Notifies users that their host keeps a compliance archive. Each account is notified once, and guests on every login.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,13 +9,13 @@ use storage::{Compliance, HostId};
 
 use crate::greetings::send_if;
 
-const DEFAULT: &str = "This server records all messages that its users send and receive, also those in chat rooms. \
-    Administrators can search and export them, and also earlier ones that are still archived. Deleting a message, or \
-    turning your archive off, does not remove it from this record.";
+const DEFAULT: &str = "This server records all messages that its users send and receive, including those in chat rooms. \
+     Administrators can search and export these messages, as well as any earlier ones that are still archived. \
+     Deleting a message or turning off your archive does not remove it from this record.";
 
 pub(crate) struct ComplianceNotice;
 
-/// The hosts whose users were told last time.
+/// Each host's compliance settings as of the last time online users were notified.
 pub(crate) type Told = Arc<Mutex<Arc<HashMap<String, (HostId, Compliance)>>>>;
 
 #[async_trait]
@@ -29,7 +29,7 @@ impl Feature for ComplianceNotice {
     }
 }
 
-/// Tells the users who are online of an archive that was just turned on.
+/// Notifies the online users of any host whose compliance archive was enabled since the last run.
 pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Outcome {
     let (cx, recorded) = (router.context(), router.hosts().recorded());
     let before = std::mem::replace(&mut *told.lock(), Arc::clone(&recorded));
@@ -41,6 +41,7 @@ pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Ou
     {
         return Ok(Done::skipped());
     }
+
     for session in cx.all_local_sessions() {
         let host = session.jid.domain();
         if session.priority().is_some() && since(&recorded, host) != since(&before, host) {
@@ -50,6 +51,7 @@ pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Ou
     Ok(Done::quietly())
 }
 
+/// Sends the notice if the account's host keeps a compliance archive and the account has not been notified yet.
 async fn tell(cx: &Context, account: &Account) {
     let recorded = cx.hosts().recorded();
     let Some((

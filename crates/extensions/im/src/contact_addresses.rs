@@ -10,7 +10,7 @@ use router::{Disco, Feature, Xep};
 
 use crate::{LiveSettings, settings::ContactSettings};
 
-/// Announces the addresses from the settings.
+/// Advertises the configured contact addresses.
 pub(crate) struct ContactAddresses {
     settings: LiveSettings,
 }
@@ -40,7 +40,7 @@ impl Feature for ContactAddresses {
     }
 }
 
-/// The form with all addresses; `None` if there are none.
+/// Builds the server information form, or returns `None` if no contact addresses are configured.
 fn form(contacts: &ContactSettings) -> Option<Element> {
     let fields = [
         ("abuse-addresses", &contacts.abuse),

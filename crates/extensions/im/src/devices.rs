@@ -1,4 +1,4 @@
-//! XEP-0494: Client Access Management. Users see which clients can log in to their account, and log them out.
+//! XEP-0494: Client Access Management. Lets users list the clients with access to their account and revoke that access.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,25 +12,25 @@ use storage::{AccountId, Device, DeviceId, DeviceUse, StorageError};
 
 use crate::{LiveSettings, errors};
 
-/// Interval between writes. The logins meanwhile are written together.
+/// Interval between batched writes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of logins and logouts that wait for a write. Further ones are not stored.
+/// Maximum number of logins and logouts queued for writing. Any more are dropped.
 const UNWRITTEN_MAX: usize = 30_000;
-/// Maximum length of the URL of a client's software, in characters.
+/// Maximum stored length of a client's software URL.
 const SOFTWARE_MAX_CHARS: usize = 200;
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "devices_unwritten",
-    subject: "Logins and logouts that wait to be stored in the lists of devices",
+    subject: "Logins and logouts waiting to be written to device lists",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "They are not stored.",
+    excess: "Further logins and logouts are not recorded.",
 };
 
-/// Stores which clients log in, and lists them.
+/// Records device logins and handles requests to list or revoke devices.
 pub(crate) struct Devices {
     settings: LiveSettings,
-    /// Logins and logouts that are not stored yet.
+    /// Logins and logouts queued for the next write.
     unwritten: Batcher<(AccountId, DeviceUse)>,
 }
 
@@ -88,7 +88,7 @@ impl Feature for Devices {
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
-        // The presence of an old client tells what its login did not.
+        // Older clients do not identify their software at login, but their presence does.
         if session.client.software.is_none() {
             self.note(cx, session);
         }
@@ -100,7 +100,7 @@ impl Feature for Devices {
 }
 
 impl Devices {
-    /// Notes that a client has logged in or out. A task stores it soon, so that the login need not wait.
+    /// Queues a login or logout to be written in the background, so that logins never wait for the write.
     fn note(&self, cx: &Context, session: &Session) {
         if session.account.is_anonymous || !self.is_enabled() {
             return;
@@ -116,13 +116,13 @@ async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
         match cx.storage().devices().record(&uses).await {
             Ok(()) => {}
             Err(StorageError::Closed) => return,
-            Err(error) => tracing::warn!(target: "devices", %error, "could not store the logins of devices"),
+            Err(error) => tracing::warn!(target: "devices", %error, "failed to store device logins"),
         }
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }
 
-/// Data of a session as it is stored now.
+/// Builds a device usage record from the session's current state.
 fn device_use(cx: &Context, session: &Session) -> DeviceUse {
     let client = &session.client;
     let has_used_password =
@@ -137,23 +137,24 @@ fn device_use(cx: &Context, session: &Session) -> DeviceUse {
     }
 }
 
-/// URL of the client's software from its presence (XEP-0115 §4).
+/// Extracts the client's software URL from the entity capabilities in its presence (XEP-0115 §4).
 fn url(session: &Session) -> Option<String> {
     let node = session.presence()?.find("c", ns::CAPS)?.attr("node")?;
     Some(node.chars().take(SOFTWARE_MAX_CHARS).collect())
 }
 
-/// Lists the clients that can log in, and those that are connected.
+/// Lists the clients that are connected or still able to log in.
 async fn list(cx: &Context, account: &Account) -> Answer {
     let failed = |error| cx.unavailable("listing devices", &error);
     let devices = cx.storage().devices();
-    // Their logins may not be stored yet.
+    // Write the local sessions first, since their logins may still be queued.
     let sessions = cx.local_sessions(&account.jid);
     let uses: Vec<_> = sessions
         .iter()
         .map(|session| (account.id, device_use(cx, session)))
         .collect();
     devices.record(&uses).await.map_err(failed)?;
+
     let found = devices.list(account.id).await.map_err(failed)?;
     let found = found.into_iter().filter_map(|device| {
         let is_connected = full_jid(account, &device).is_some_and(|full| cx.is_bound(&full));
@@ -175,16 +176,16 @@ fn client(device: Device, is_connected: bool) -> Client {
     }
 }
 
-/// Address of the device's last session.
+/// Returns the full JID of the device's most recent session.
 fn full_jid(account: &Account, device: &Device) -> Option<Jid> {
     account.jid.with_resource(&device.resource).ok()
 }
 
-/// Takes a client's token and push registrations, and ends its session. A client that knows the password could log in
-/// again.
+/// Revokes a client's token and push registrations and closes its session. Fails if the client knows the password,
+/// since it could simply log in again.
 async fn revoke(request: &Request, account: &Account) -> Answer {
     let cx = &request.cx;
-    let failed = |error| cx.unavailable("logging a device out", &error);
+    let failed = |error| cx.unavailable("revoking a device", &error);
     let id = request.payload.get("id").and_then(|id| id.parse().ok());
     let id = DeviceId::new(id.ok_or(Condition::ItemNotFound)?);
     let devices = cx.storage().devices();
@@ -195,8 +196,9 @@ async fn revoke(request: &Request, account: &Account) -> Answer {
         let error = StanzaError::with_text(Condition::ServiceUnavailable, text);
         return Err(error.with_application(password_reset_required()));
     }
+
     devices.revoke(account.id, id).await.map_err(failed)?;
-    // The client that asks gets the answer. The next resync closes its session.
+    // Spare the requesting session so that it receives the response. If it revoked itself, the next resync closes it.
     let own = request.sender.as_ref().map(|session| session.generation);
     cx.access_changed(account, own).await;
     Ok(None)

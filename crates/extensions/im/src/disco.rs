@@ -1,4 +1,4 @@
-//! XEP-0030: Service Discovery. The answers are built from the table of features.
+//! XEP-0030: Service Discovery. Responses are built from the registered features.
 
 use protocol::{
     Condition, Jid, StanzaError, ns,
@@ -12,7 +12,7 @@ use crate::{
     host_info::{NODE, host_info, identity, vars},
 };
 
-/// Answers disco#info and disco#items.
+/// Handles disco#info and disco#items queries for hosts and accounts.
 pub(crate) struct Disco;
 
 #[async_trait]
@@ -37,7 +37,7 @@ impl Feature for Disco {
     }
 
     async fn answer(&self, request: &Request) -> Answer {
-        // Accounts have nodes that publish items, and commands for their own users.
+        // An account's disco nodes, such as PEP nodes and the owner's ad-hoc commands, belong to other features.
         if request.to != To::Host
             && !request.is_set()
             && let Some(answer) = node_answer(request).await
@@ -60,7 +60,8 @@ async fn host_info_answer(request: &Request) -> Answer {
     }
     let mut info = host_info(request.cx.features());
     info.node = caps_node(request, &info)?;
-    // Another server would send its multicasts here, where they are refused. Capabilities must match their hash.
+    // Hide multicast from untrusted remote servers, which would use it only to be rejected. A caps query must still get
+    // the full list in order to match the advertised hash.
     if info.node.is_none()
         && request.sender.is_none()
         && request.cx.trust_policy().trust_of_server(request.from()).is_stranger()
@@ -70,7 +71,7 @@ async fn host_info_answer(request: &Request) -> Answer {
     Ok(Some(info.to_element()))
 }
 
-/// The services of a host.
+/// Lists the host's services.
 async fn host_items(request: &Request) -> Answer {
     check_is_get(request)?;
     if let Some(answer) = node_answer(request).await {
@@ -90,13 +91,13 @@ fn host_of(request: &Request) -> &str {
     request.stanza.to.as_ref().map(Jid::domain).unwrap_or_default()
 }
 
-/// The answer of the feature that has the requested node.
+/// Delegates the query to the feature that owns the requested disco node, if there is one.
 async fn node_answer(request: &Request) -> Option<Answer> {
     let node = request.payload.get("node")?;
     request.cx.features().answer_node(node, request).await
 }
 
-/// The requested node, if it is that of our own capabilities (XEP-0115 §6.2).
+/// Returns the requested disco node, if any. Fails unless it is the server's own caps node (XEP-0115 §6.2).
 fn caps_node(request: &Request, info: &Info) -> Result<Option<String>, StanzaError> {
     let Some(node) = request.payload.get("node") else {
         return Ok(None);
@@ -107,20 +108,23 @@ fn caps_node(request: &Request, info: &Info) -> Result<Option<String>, StanzaErr
     }
 }
 
-/// Others must not learn that the account exists (XEP-0030 §8).
+/// Returns an account's disco#info without revealing to unauthorized senders whether it exists (XEP-0030 §8).
 fn account_info(request: &Request) -> Answer {
     let account = visible_account(request).ok_or_else(|| errors::hidden_account(request))?;
     check_is_get(request)?;
     check_no_node(request)?;
+
     let kind = if account.is_anonymous {
         "anonymous"
     } else {
         "registered"
     };
     let mut identities = vec![identity("account", kind)];
-    for disco in request.cx.features().disco().filter(|_| !account.is_anonymous) {
-        let more = disco.account_identities.iter();
-        identities.extend(more.map(|(category, kind)| identity(category, kind)));
+    if !account.is_anonymous {
+    for disco in request.cx.features().disco() {
+    let more = disco.account_identities.iter();
+    identities.extend(more.map(|(category, kind)| identity(category, kind)));
+    }
     }
     let info = Info {
         identities,
@@ -130,7 +134,8 @@ fn account_info(request: &Request) -> Answer {
     Ok(Some(info.to_element()))
 }
 
-/// Others get the same empty list for an account that does not exist, and for one that shows them nothing (XEP-0030 §8).
+/// Returns an account's disco#items. A nonexistent account and one with no visible items both yield an empty list
+/// (XEP-0030 §8).
 async fn account_items(request: &Request) -> Answer {
     check_is_get(request)?;
     if visible_account(request).is_some() {
@@ -146,7 +151,7 @@ async fn account_items(request: &Request) -> Answer {
     Ok(Some(Items { node, items }.to_element()))
 }
 
-/// The account, if the sender may see its presence.
+/// Returns the target account if the sender may see its presence.
 fn visible_account(request: &Request) -> Option<&Account> {
     let account = request.account.as_deref();
     account.filter(|account| may_see(account, request.from()))

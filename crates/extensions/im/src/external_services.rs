@@ -1,4 +1,4 @@
-//! XEP-0215: External Service Discovery. Tells this server's users which STUN and TURN servers they can use for calls.
+//! XEP-0215: External Service Discovery. Advertises the STUN and TURN servers that local users can use for calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use storage::{Clock, SystemClock};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
 
-/// Time for which the credentials of the self-test are valid. Clocks may differ a little.
+/// Lifetime of the credentials issued to the self-test, long enough to tolerate some clock skew.
 const SELF_TEST_CREDENTIALS_LIFETIME: Duration = Duration::from_secs(600);
 
-/// Returns the servers from the settings, with credentials for the user who asks.
+/// Lists the configured servers and issues per-user TURN credentials.
 pub(crate) struct ExternalServices {
     settings: LiveSettings,
 }
@@ -42,7 +42,7 @@ impl Feature for ExternalServices {
         &[
             (To::Host, "services", ns::EXTERNAL_SERVICES),
             (To::Host, "credentials", ns::EXTERNAL_SERVICES),
-            // COMPAT: older clients ask in the earlier namespace.
+            // COMPAT: older clients use the previous namespace.
             (To::Host, "services", ns::EXTERNAL_SERVICES_1),
             (To::Host, "credentials", ns::EXTERNAL_SERVICES_1),
         ]
@@ -64,17 +64,18 @@ impl Feature for ExternalServices {
         if request.is_set() {
             return Err(errors::wrong_type());
         }
-        // The relays cost bandwidth, so they are for this server's users only.
+        // Relaying costs bandwidth, so it is restricted to local users.
         let Some(sender) = &request.sender else {
             return Err(Condition::Forbidden.into());
         };
+
         let (is_guest, query) = (sender.account.is_guest(), &request.payload);
         let credentials = credentials(settings, &sender.account);
         match query.name.as_str() {
             "services" => Ok(Some(services(settings, credentials.as_ref(), query, is_guest))),
             _ if is_guest => Err(StanzaError::with_text(
                 Condition::Forbidden,
-                "guests may not use the relays",
+                "guests may not use TURN relays",
             )),
             _ => for_service(settings, credentials.as_ref(), query).map(Some),
         }
@@ -88,7 +89,7 @@ fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<
     };
     let expires = storage::later(SystemClock.now(), lifetime);
     let secret = settings.secret.as_deref()?;
-    // COMPAT(coturn, 4.17): refuses user names with a backslash, which escaped JIDs have (XEP-0106).
+    // COMPAT(coturn, 4.17): rejects usernames containing a backslash, as escaped JIDs do (XEP-0106).
     Some(Credentials::new(
         secret,
         &account.jid.as_str().replace('\\', "%5C"),
@@ -96,7 +97,8 @@ fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<
     ))
 }
 
-/// §3.1 and §3.2: all services, or those of one type. Anybody can be a guest, so guests get no relays.
+/// Lists all services (§3.1) or those of the requested type (§3.2). Relays are hidden from guests, since anyone can log
+/// in as one.
 fn services(
     settings: &ExternalServiceSettings,
     credentials: Option<&Credentials>,
@@ -117,7 +119,7 @@ fn services(
         }))
 }
 
-/// §3.3: credentials for the relays that match the requested service.
+/// Returns credentials for the relays that match the requested service (§3.3).
 fn for_service(
     settings: &ExternalServiceSettings,
     credentials: Option<&Credentials>,
@@ -128,9 +130,10 @@ fn for_service(
     let Some((kind, host, port)) = wanted else {
         return Err(StanzaError::with_text(
             Condition::BadRequest,
-            "the service needs the attributes type and host",
+            "the service must have type and host attributes",
         ));
     };
+
     let is_wanted = |server: &&ExternalService| {
         let is_port = port.is_none_or(|port| port == server.port.to_string());
         server.is_relay() && server.kind.as_str() == kind && server.host.eq_ignore_ascii_case(host) && is_port

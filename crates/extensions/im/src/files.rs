@@ -1,5 +1,6 @@
-//! XEP-0363: HTTP File Upload. A service at `upload.` and the host's domain gives the host's users addresses for
-//! uploads. `uploads` has the limits and the stores, and `http_server` takes the uploads.
+//! XEP-0363: HTTP File Upload. The service at `upload.<host>` issues upload slots to the host's users.
+//!
+//! Quotas and file storage live in the `uploads` crate, and `http_server` receives the uploads themselves.
 
 use std::sync::Arc;
 
@@ -14,21 +15,21 @@ use protocol::{
 use router::{Context, Flow, Service, Session, async_trait};
 use uploads::{Files, SlotError, SlotRequest};
 
-/// Cost of a slot against the client's rate limit, in bytes, because it needs the database.
+/// Rate limit cost of a slot request, in bytes, to account for its database access.
 const SLOT_COST: usize = 2048;
-/// Name of the service for users.
+/// Display name shown in service discovery.
 const NAME: &str = "HTTP File Upload";
 
-/// Gives users addresses for uploads.
+/// The XMPP service that issues upload slots.
 pub struct UploadService {
     files: Files,
 }
 
 impl UploadService {
-    /// Subdomain of the service, below the domain of its host.
+    /// Prefix added to a host's domain to form the service's domain.
     pub const PREFIX: &'static str = "upload.";
 
-    /// Creates the service for all hosts.
+    /// Creates the service. One instance serves all hosts.
     #[must_use]
     pub fn new(files: Files) -> Arc<Self> {
         Arc::new(Self { files })
@@ -89,7 +90,7 @@ impl UploadService {
     }
 }
 
-/// The sender, if it is a user of the host that the service belongs to.
+/// Returns the sender's session, or `forbidden` unless the sender is a registered user of the service's host.
 fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
     let service = flow.stanza.to.as_ref().map(Jid::domain).unwrap_or_default();
     let host = service.strip_prefix(UploadService::PREFIX);
@@ -109,7 +110,7 @@ fn refusal(cx: &Context, error: SlotError) -> StanzaError {
         SlotError::Empty | SlotError::Type => StanzaError::with_text(Condition::NotAcceptable, text),
         SlotError::Disabled => StanzaError::with_text(Condition::NotAllowed, text),
         SlotError::Full | SlotError::NoKey => {
-            tracing::warn!(target: "files", "no upload slots: {text}");
+            tracing::warn!(target: "files", "failed to issue upload slot: {text}");
             StanzaError::with_text(Condition::ResourceConstraint, text)
         }
     }
@@ -120,7 +121,7 @@ impl Service for UploadService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         match flow.stanza.kind {
             Kind::Iq(IqType::Get | IqType::Set) => {}
-            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.
             Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
             Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         }

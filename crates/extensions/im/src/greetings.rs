@@ -1,5 +1,4 @@
-//! The messages that XEP-0133 §4.24 and §4.27 describe: the message of the day, which each user gets once, and the
-//! welcome message for new users.
+//! Sends the message of the day (MOTD) once to each user, and the welcome message to new users (XEP-0133 §4.24, §4.27).
 
 use std::{
     collections::HashSet,
@@ -16,14 +15,15 @@ use storage::StorageError;
 
 use crate::LiveSettings;
 
-/// Accounts that get a new message of the day in one step, and the pause after it.
+/// Number of accounts per batch when broadcasting a new MOTD.
 const ACCOUNTS_PER_STEP: usize = 100;
+/// Delay between batches.
 const STEP_DELAY: Duration = Duration::from_millis(10);
 
-/// Sends the messages when a session becomes available, and a new message of the day also to users who are online.
+/// Sends greetings when a session becomes available, and broadcasts the MOTD to online users when it changes.
 pub(crate) struct Greetings {
     settings: LiveSettings,
-    /// Number of the message of the day that users who are online have got.
+    /// ID of the MOTD that online users last received.
     sent: AtomicI64,
 }
 
@@ -62,6 +62,7 @@ impl Feature for Greetings {
         if self.sent.swap(number, Ordering::Relaxed) == number || message.is_empty() {
             return;
         }
+
         let mut done = HashSet::new();
         for session in cx.all_local_sessions() {
             if session.priority().is_none() || !done.insert(session.account.id) {
@@ -89,7 +90,8 @@ async fn send_of_the_day(cx: &Context, account: &Account, text: &str) {
     }
 }
 
-/// Sends the text as a normal message, which clients keep.
+/// Sends `text` if `is_new` confirms that the account has not received it before. Uses a `normal` message so that
+/// clients keep it.
 pub(crate) async fn send_if(cx: &Context, account: &Account, text: &str, is_new: Result<bool, StorageError>) {
     match is_new {
         Ok(false) => {}
@@ -101,17 +103,17 @@ pub(crate) async fn send_if(cx: &Context, account: &Account, text: &str, is_new:
                 .child(&body);
             cx.send(message).await;
         }
-        Err(error) => tracing::warn!(%error, "a user did not get a message of the server"),
+        Err(error) => tracing::warn!(%error, "failed to send server notice to user"),
     }
 }
 
-/// Number of a message of the day. Other texts have other numbers, the same on all servers.
+/// Derives an ID from the MOTD's text, so that all nodes agree on it.
 fn number_of(text: &str) -> i64 {
     let hash = Hash::Sha256.digest(text.as_bytes());
     let number = hash
         .iter()
         .take(8)
         .fold(0, |number: i64, byte| (number << 8) | i64::from(*byte));
-    // 0 means none in the database.
+    // The database uses 0 to mean "none".
     number | 1
 }

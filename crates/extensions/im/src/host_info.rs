@@ -1,4 +1,4 @@
-//! The disco#info of a host: sent on request (XEP-0030), and hashed in the stream features (XEP-0115).
+//! A host's disco#info, which is returned on request (XEP-0030) and hashed for the stream features (XEP-0115).
 
 use protocol::xep::{
     data_forms::Form,
@@ -6,13 +6,13 @@ use protocol::xep::{
 };
 use router::Features;
 
-/// Name of this software for people.
+/// Human-readable software name.
 pub(crate) const SOFTWARE: &str = "Hearth";
 
-/// Name of this software in entity capabilities.
+/// URI that identifies this software in entity capabilities.
 pub(crate) const NODE: &str = "urn:hearth:server";
 
-/// Everything that the features announce for a host.
+/// Builds a host's disco#info from everything the features advertise.
 pub(crate) fn host_info(features: &Features) -> Info {
     let forms = features.disco().filter_map(|disco| disco.host_form);
     Info {
@@ -23,7 +23,7 @@ pub(crate) fn host_info(features: &Features) -> Info {
     }
 }
 
-/// Identity without a name.
+/// Builds an unnamed identity.
 pub(crate) fn identity(category: &str, kind: &str) -> Identity {
     Identity {
         category: category.to_owned(),
@@ -33,7 +33,7 @@ pub(crate) fn identity(category: &str, kind: &str) -> Identity {
     }
 }
 
-/// Features as owned strings, for `Info`.
+/// Converts feature names to the owned strings that `Info` needs.
 pub(crate) fn vars(features: &[&str]) -> Vec<String> {
     features.iter().map(|&var| var.to_owned()).collect()
 }

@@ -1,4 +1,4 @@
-//! Regular work for the features.
+//! Scheduled maintenance jobs for the IM features.
 
 use std::{
     sync::{
@@ -16,10 +16,10 @@ use storage::Storage;
 
 use crate::{LiveSettings, shared_blocklists::fetch_shared_blocklists};
 
-/// Messages that one run adds to the full-text index.
+/// Maximum number of messages added to the full-text index per run.
 const INDEXED_MAX: u64 = 10_000;
 
-/// The jobs of all features.
+/// Returns the scheduled jobs for all features.
 #[must_use]
 pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
     let data = (router.storage().clone(), Arc::clone(settings));
@@ -44,7 +44,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             Arc::clone(router),
             trim_traces,
         ),
-        // A list that an administrator adds is due at once.
+        // Wake on changes, because a newly added list is due immediately.
         Job::new(
             StaticText("Fetch shared blocklists"),
             MINUTE / 2,
@@ -60,7 +60,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             crate::compliance_notice::tell_online_users,
         )
         .on_every_server(),
-        // Not more often, because each removal reads all undelivered messages.
+        // Keep this infrequent: each cleanup scans all undelivered messages.
         Job::new(
             StaticText("Clean up after blocked senders"),
             MINUTE,
@@ -70,7 +70,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
     ]
 }
 
-/// Also deletes the messages that archives no longer keep.
+/// Deletes expired data and applies the archive retention limits.
 async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome {
     let settings = settings.load_full();
     let unused_since = storage.cutoff_days(settings.devices.keep_days);
@@ -88,7 +88,7 @@ async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome
     })
 }
 
-/// So a search has little left to add.
+/// Keeps the full-text index up to date, so that searches have little to index on demand.
 async fn index_messages((storage, settings): (Storage, LiveSettings)) -> Outcome {
     if !settings.load().archive.has_full_text {
         return Ok(Done::skipped());
@@ -115,10 +115,10 @@ async fn fetch_lists(router: Arc<Router>) -> Outcome {
     Ok(Done::quietly())
 }
 
-/// Runs after each change of the block list. This finds the senders of shared lists, and finishes the removals of
-/// administrators that were interrupted.
+/// Cleans up after a change to the server's blocklist. This covers senders blocked by shared lists, and completes any
+/// administrator-initiated cleanup that was interrupted.
 async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Outcome {
-    // The removal comes one period after the change. Until then, that of the administrator has the numbers.
+    // Wait one period after the change, so that the administrator's own cleanup runs first and reports accurate counts.
     if !is_due.load(Ordering::Relaxed) {
         is_due.store(
             Antispam::of(&router).blocklist.take_blocklist_change(),
@@ -126,6 +126,7 @@ async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Out
         );
         return Ok(Done::skipped());
     }
+
     let mut removed = Removed::default();
     Antispam::of(&router)
         .blocklist

@@ -1,4 +1,4 @@
-//! XEP-0012: Last Activity. Uptime of the server, and time since an account's last session.
+//! XEP-0012: Last Activity. Reports the server's uptime and the time since an account was last online.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     errors,
 };
 
-/// Answers senders who may see the account's presence. The `presence` feature stores the time of the last logout.
+/// Responds to senders who may see the account's presence, using the logout time recorded by the `presence` feature.
 pub(crate) struct LastActivity {
     started: Instant,
 }
@@ -55,8 +55,8 @@ impl Feature for LastActivity {
         &[(Side::Receiving, Phase::Guard)]
     }
 
-    /// §4: refuses requests to a client from senders who may not see its presence. Users of the same host may ask, like
-    /// anything else that the router lets them ask a client.
+    /// Rejects queries sent to a client by anyone who may not see its presence (§4). Users of the same host are exempt,
+    /// as they are for other IQs that the router passes to a client.
     fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         let (Kind::Iq(IqType::Get), Some(from), Some(account)) = (flow.stanza.kind, &flow.stanza.from, &flow.recipient)
         else {
@@ -72,7 +72,7 @@ impl Feature for LastActivity {
     }
 }
 
-/// §3: answers only senders who may see the account's presence.
+/// Returns an account's last activity if the sender may see its presence (§3).
 async fn account(request: &Request) -> Answer {
     let account = match &request.account {
         Some(account) if !request.is_set() && may_see(account, request.from()) => account,
@@ -87,8 +87,8 @@ async fn account(request: &Request) -> Answer {
 
 async fn last_logout(request: &Request, account: &Account) -> Answer {
     let cx = &request.cx;
-    let unavailable = |error| cx.unavailable("reading the last logout of an account", &error);
-    // The time is written with the message log, so it may not be in the database yet.
+    let unavailable = |error| cx.unavailable("reading an account's last logout", &error);
+    // Logout times are written along with the message log, so the latest one may still be buffered.
     cx.storage().log().flush().await.map_err(unavailable)?;
     let row = cx.storage().accounts().get(account.id).await.map_err(unavailable)?;
     let Some(row) = row else {

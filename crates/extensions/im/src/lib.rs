@@ -1,14 +1,12 @@
-//! Protocol extensions that act on stanzas. Each has a file of its own and a line in [`all`].
+//! Instant messaging extensions. Each feature has its own module and is registered in [`all`].
 //!
-//! A feature knows neither sockets nor the other features. Shared code has files of its own:
+//! Features are independent of the transport and of each other. The crate also contains:
 //!
-//! | file | content |
-//! |---|---|
-//! | `contact` | subscription states and roster pushes, for rosters, subscriptions and blocking |
-//! | `reports` | reports of spam (XEP-0377), for blocking |
-//! | `stages` | the ordered list of stages that a stanza passes through |
-//! | [`settings`] | settings of the features |
-//! | the file transfer proxy (XEP-0065) | `proxy65/` |
+//! - `contact`: subscription states and roster pushes, shared by the roster, subscription and blocking features
+//! - `reports`: spam reports (XEP-0377), used by blocking
+//! - `stages`: the ordered list of stages that a stanza passes through
+//! - [`settings`]: the features' properties
+//! - `proxy65`: the file transfer proxy (XEP-0065)
 
 mod archive;
 mod blocking;
@@ -80,7 +78,7 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &shared_blocklists::ENTRIES,
 ];
 
-/// Nodes of accounts, and the services of hosts. They have a crate of their own.
+/// Creates the feature that provides PEP and each host's PubSub service.
 fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
     let settings = settings.clone();
     pubsub::Pubsub::new(move || {
@@ -92,7 +90,7 @@ fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
     })
 }
 
-/// All features, in the order in which the router calls them.
+/// Creates all features, in the order in which the router calls them.
 #[must_use]
 pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dyn Feature>> {
     let pubsub = publish_subscribe(settings);

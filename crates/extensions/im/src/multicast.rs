@@ -1,4 +1,5 @@
-//! XEP-0033: Extended Stanza Addressing. A client sends one message or presence to the server, for several recipients.
+//! XEP-0033: Extended Stanza Addressing. Lets a client send one message or presence to multiple recipients via the
+//! server.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use router::{Context, Disco, Expanded, Feature, Flow, Ports, Trust, Xep};
 
 use crate::LiveSettings;
 
-/// Makes the copies for the recipients. The router sends each as if the client had sent it alone.
+/// Expands a multicast stanza into one copy per recipient. The router treats each copy as if it had been sent
+/// separately.
 pub(crate) struct Multicast {
     settings: LiveSettings,
 }
@@ -65,7 +67,7 @@ impl router::Multicast for Multicast {
     }
 }
 
-/// Subscriptions and probes are for one contact each.
+/// Returns whether stanzas of this kind can be multicast. Subscriptions and probes always target a single contact.
 fn can_be_copied(kind: Kind) -> bool {
     match kind {
         Kind::Message(kind) => kind != MessageType::Error,
@@ -75,12 +77,12 @@ fn can_be_copied(kind: Kind) -> bool {
 }
 
 fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
-    // One stanza of a spammer would become many.
+    // Multicast would give spammers an amplifier, so allow only local and trusted senders.
     let mut senders = flow.stanza.from.iter();
     if flow.sender.is_none() && !senders.any(|from| cx.trust_policy().trust_of_server(from) == Trust::Trusted) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "only users of this server may name several recipients; send a stanza to each",
+            "only users of this server may multicast; send a separate stanza to each recipient",
         ));
     }
     for to in addresses.recipients() {
@@ -91,25 +93,25 @@ fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), Sta
                 "the server itself cannot be a recipient",
             ));
         }
-        // §2.2: others may not use this server as a relay.
+        // §2.2: do not act as an open relay.
         if !is_local && flow.sender.is_none() {
             return Err(StanzaError::with_text(
                 Condition::Forbidden,
-                "only users of this server may send to other servers through it",
+                "only users of this server may multicast to remote servers",
             ));
         }
     }
     Ok(())
 }
 
-/// The errors of §9.
+/// Maps a parse failure to the stanza error specified in §9.
 fn refusal(bad: BadAddresses, max: usize) -> StanzaError {
     match bad {
         BadAddresses::Malformed => StanzaError::with_text(Condition::JidMalformed, bad.to_string()),
         BadAddresses::TooLarge => StanzaError::with_text(Condition::NotAcceptable, bad.to_string()),
         BadAddresses::TooMany => StanzaError::with_text(
             Condition::NotAcceptable,
-            format!("one stanza may have {max} recipients at most"),
+            format!("a stanza may have at most {max} recipients"),
         ),
     }
 }

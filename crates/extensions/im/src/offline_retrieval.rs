@@ -1,7 +1,7 @@
-//! XEP-0013: Flexible Offline Message Retrieval. A client lists its offline messages, reads some, and deletes them.
+//! XEP-0013: Flexible Offline Message Retrieval. Lets a client list, view and delete its offline messages selectively.
 //!
-//! The first request of a session locks the waiting messages. So they are not sent by themselves any more, neither to
-//! this session nor to others of the account (§2.2). When the session ends, the rest waits again.
+//! A session's first request locks the queued messages, which stops their automatic delivery to any of the account's
+//! sessions (§2.2). Messages that remain when the session ends are returned to the queue.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -25,17 +25,17 @@ use storage::{LOG_PAGE_BYTES, LogId, ServerClock, StoredMessage};
 
 use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::Quota};
 
-/// Maximum number of messages that a session lists. Later ones are sent as usual.
+/// Maximum number of messages that a session can list. Any beyond that are delivered normally.
 const LISTED_MAX: usize = 1000;
 
-/// Answers requests for offline messages.
+/// Handles retrieval requests and tracks the messages that each session has locked.
 pub(crate) struct OfflineRetrieval {
     lists: Lists,
-    /// Messages count until the client removes them.
+    /// Listed messages count against the offline quota until the client removes them.
     quota: Arc<Quota>,
 }
 
-/// The locked messages of each session, by its generation.
+/// Each session's locked messages, keyed by session generation.
 type Lists = Arc<Mutex<HashMap<u64, List>>>;
 /// Locked messages and their senders.
 type List = BTreeMap<LogId, Option<Jid>>;
@@ -97,7 +97,7 @@ impl OfflineRetrieval {
         }
     }
 
-    /// The messages of the requesting session. Locks those that have no session yet.
+    /// Locks any unclaimed messages for the requesting session, and returns the session with its list.
     async fn list<'a>(&self, request: &'a Request) -> Result<(&'a Arc<Session>, List), StanzaError> {
         errors::owner(request)?;
         let session = request.sender.as_ref().ok_or(Condition::Forbidden)?;
@@ -110,7 +110,8 @@ impl OfflineRetrieval {
         Ok((session, list))
     }
 
-    /// Adds locked messages to the session's list, and returns the list.
+    /// Adds newly locked messages to the session's list, deleting those from blocked senders. Returns a copy of the
+    /// list.
     fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<StoredMessage>) -> List {
         let mut lists = self.lists.lock();
         let list = lists.entry(session.generation).or_insert_with(|| {
@@ -143,25 +144,25 @@ impl OfflineRetrieval {
     }
 }
 
-/// Locks the next messages, so that no session gets them by itself.
+/// Locks the next batch of messages so that they are not delivered automatically.
 async fn lock_next(cx: &Context, session: &Session, cursor: &mut LogCursor) -> Result<Vec<StoredMessage>, StanzaError> {
     match cx.lock_messages(session, cursor).await {
         Ok(rows) => Ok(rows.into_iter().filter_map(|(_, row)| row).collect()),
         Err(LockError::Storage(error)) => Err(cx.unavailable("listing offline messages", &error)),
         Err(LockError::Later(_)) => Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "another node may have some of the messages; try again later",
+            "some messages may be held by another node; try again later",
         )),
     }
 }
 
-/// Deletes a locked message. If it belongs to the archive, it stays there.
+/// Removes a locked message from the offline queue, but not from the archive.
 fn delete(cx: &Context, session: &Session, id: LogId) {
     cx.storage().log().acknowledge(session.account.id, [id]);
     session.release_message(id);
 }
 
-/// Waits for the end of the session. Then its remaining messages wait for another one.
+/// Waits for the session to end, then returns its remaining messages to the offline queue.
 async fn return_at_end(lists: Lists, cx: Context, session: Arc<Session>) {
     session.ended().await;
     let list = lists.lock().remove(&session.generation).unwrap_or_default();
@@ -174,7 +175,7 @@ async fn return_at_end(lists: Lists, cx: Context, session: Arc<Session>) {
     cx.replay_again(&session.account).await;
 }
 
-/// Messages of blocked senders are not delivered, even if they are older than the block (XEP-0191 §3.3).
+/// Returns whether the account blocks `sender`. A block also applies to messages that predate it (XEP-0191 §3.3).
 fn is_blocked(account: &Account, sender: Option<&Jid>) -> bool {
     match (account.loaded(), sender) {
         (Some(profile), Some(sender)) => profile.blocked().matches(sender),
@@ -182,7 +183,7 @@ fn is_blocked(account: &Account, sender: Option<&Jid>) -> bool {
     }
 }
 
-/// The listed messages with these nodes, each once and in the order of the log.
+/// Resolves `node` attributes to message IDs, deduplicated and in log order. Fails if any is not in `list`.
 fn find(list: &List, nodes: &[String]) -> Result<Vec<LogId>, StanzaError> {
     let listed = |node: &String| node.parse().ok().filter(|id| list.contains_key(id));
     let found: Option<BTreeSet<LogId>> = nodes.iter().map(listed).collect();
@@ -190,7 +191,7 @@ fn find(list: &List, nodes: &[String]) -> Result<Vec<LogId>, StanzaError> {
     Ok(found.into_iter().collect())
 }
 
-/// §2.2: the number of messages.
+/// Builds the disco#info response that reports the number of messages (§2.2).
 fn count(list: &List) -> Element {
     let number = Field::new("number_of_messages", FieldKind::TextSingle).value(list.len().to_string());
     let info = Info {
@@ -202,7 +203,7 @@ fn count(list: &List) -> Element {
     info.to_element()
 }
 
-/// §2.3: the nodes and senders of the messages.
+/// Builds the disco#items response that lists each message's ID and sender (§2.3).
 fn headers(account: &Account, list: List) -> Element {
     let items = list.into_iter().map(|(id, sender)| Item {
         jid: account.jid.clone(),
@@ -216,12 +217,13 @@ fn headers(account: &Account, list: List) -> Element {
     items.to_element()
 }
 
-/// §2.4: sends messages to the client. They stay stored until it removes them.
+/// Sends the requested messages to the client without removing them from the queue (§2.4).
 async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(), StanzaError> {
-    // Half of the inbox stays free for new stanzas.
+    // Leave half of the inbox free for live traffic.
     if messages.len() > (session.inbox.capacity() / 2).max(1) {
         return Err(too_many());
     }
+
     let mut messages = messages.to_vec();
     messages.sort_unstable();
     messages.dedup();
@@ -231,6 +233,7 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
     if !rest.is_empty() || (bytes > LOG_PAGE_BYTES && rows.len() > 1) {
         return Err(too_many());
     }
+
     for message in rows
         .iter()
         .filter_map(|row| message(&session.account, row, cx.storage().clock()))
@@ -243,7 +246,7 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
 fn too_many() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "these are too many messages for one request; view some of them at a time",
+        "too many messages requested; view fewer at a time",
     )
 }
 

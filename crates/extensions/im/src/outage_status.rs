@@ -1,4 +1,4 @@
-//! XEP-0455: Service Outage Status. Clients learn where to read about an outage when they cannot connect.
+//! XEP-0455: Service Outage Status. Advertises where clients can find outage information when they cannot connect.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use router::{Disco, Feature, Xep};
 
 use crate::LiveSettings;
 
-/// Announces the addresses from the settings.
+/// Adds the configured status URLs to the host's disco#info.
 pub(crate) struct OutageStatus {
     settings: LiveSettings,
 }

@@ -1,9 +1,9 @@
-//! XEP-0199: XMPP Ping. Answers with an empty result.
+//! XEP-0199: XMPP Ping.
 
 use protocol::ns;
 use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
 
-/// Answers pings.
+/// Replies to pings with an empty result.
 pub(crate) struct Ping;
 
 #[async_trait]

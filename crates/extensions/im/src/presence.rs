@@ -1,4 +1,4 @@
-//! RFC 6121 §4: presence. Sends an account's presence to those who may see it, and requests that of its contacts.
+//! RFC 6121 §4: presence. Broadcasts an account's presence to its subscribers and fetches its contacts' presence.
 
 mod node_loss;
 
@@ -19,15 +19,16 @@ use node_loss::RemoteDirected;
 /// Maximum size of a stored status text, in bytes (XEP-0012).
 const STATUS_BYTES_MAX: usize = 1024;
 
-/// Maximum size of a presence, in bytes. It goes to many, and is sent again to everybody who comes online.
+/// Maximum size of a presence stanza. Kept small because presence is broadcast, and resent to every contact who comes
+/// online.
 const PRESENCE_BYTES_MAX: usize = 16 * 1024;
 
-/// Checks for the session that sent a probe from another node, and the time between them. Its entry arrives within a
-/// second or never.
+/// Maximum number of times to poll for the session behind a peer's probe. Its directory entry arrives within a second
+/// or not at all.
 const SENDER_CHECKS_MAX: usize = 50;
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
-/// Routes presence of clients, and answers probes.
+/// Routes client presence and responds to probes.
 #[derive(Default)]
 pub(crate) struct Presence {
     directed: RemoteDirected,
@@ -104,20 +105,21 @@ fn check_size(stanza: &Stanza) -> FilterResult {
     }
     FilterResult::Refuse(StanzaError::with_text(
         Condition::PolicyViolation,
-        format!("a presence may have {PRESENCE_BYTES_MAX} bytes at most"),
+        format!("presence must not exceed {PRESENCE_BYTES_MAX} bytes"),
     ))
 }
 
-/// §4.2.2, §4.4.2: available presence; §4.6.3: directed presence.
+/// Handles available presence from a client, whether broadcast (§4.2.2, §4.4.2) or directed (§4.6.3).
 async fn sent_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
     let priority = priority(&stanza)?;
     if stanza.to.is_some() && session.is_invisible() {
-        let text = "you are invisible; become visible to enter a room or to show yourself to somebody";
+        let text = "you are invisible; become visible to join a room or share your presence";
         return Err(StanzaError::with_text(Condition::NotAcceptable, text));
     }
     if stanza.to.is_some() {
         return send_directed(cx, session, stanza).await;
     }
+
     let is_initial = session.priority().is_none();
     let presence = Arc::new(stanza);
     cx.make_available(session, presence.clone(), priority).await;
@@ -131,7 +133,7 @@ async fn sent_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) ->
     Ok(())
 }
 
-/// §4.7.2.3: the priority, an integer from −128 to 127; 0 if there is none.
+/// Parses the priority, an integer from -128 to 127 that defaults to 0 (§4.7.2.3).
 fn priority(stanza: &Stanza) -> Result<i8, StanzaError> {
     let wrong = |_| StanzaError::with_text(Condition::BadRequest, "the priority must be a number from -128 to 127");
     let mut priorities = stanza.children.iter().filter(|child| child.is("priority", ns::CLIENT));
@@ -140,12 +142,12 @@ fn priority(stanza: &Stanza) -> Result<i8, StanzaError> {
         (Some(priority), None) => priority.text().trim().parse().map_err(wrong),
         (Some(_), Some(_)) => Err(StanzaError::with_text(
             Condition::BadRequest,
-            "there is more than one priority element",
+            "presence must not have more than one priority element",
         )),
     }
 }
 
-/// §4.6.3: sends directed presence, and remembers the recipient, who must be informed when the session ends.
+/// Sends directed presence and records the recipient, who must be notified when the session ends (§4.6.3).
 async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to
         && to.bare_str() != session.account.jid.as_str()
@@ -153,7 +155,7 @@ async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> 
     {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "this client has sent too many or too large presences to rooms or individual users",
+            "this client has exceeded the count or size limit for presence sent to rooms and individual users",
         ));
     }
     cx.send(stanza).await;
@@ -168,7 +170,7 @@ fn send_to_own_sessions(cx: &Context, account: &Account, presence: &Stanza) {
     cx.send_presence_to_nodes(presence, std::slice::from_ref(&account.jid));
 }
 
-/// §4.3: sends a newly available session the presence of the account's other sessions and of its contacts.
+/// Fetches presence from the account's other sessions and its contacts for a newly available session (§4.3).
 async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
     for other in available(cx, &session.account.jid) {
         if other.generation != session.generation
@@ -181,8 +183,8 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
     fetch_presence(cx, session, &cx.watched(&session.account)).await;
 }
 
-/// After this node joined a cluster: users there get the session's presence, and the session gets theirs, as if both
-/// had just become available.
+/// Exchanges presence between `session` and users on other nodes after this node joins a cluster, as if both sides had
+/// just become available.
 fn tell_joined_nodes(cx: &Context, session: &Session) {
     let Some(presence) = session.presence() else { return };
     let account = &session.account;
@@ -196,8 +198,8 @@ fn tell_joined_nodes(cx: &Context, session: &Session) {
     cx.send_to_nodes(PRESENCE, &seen, &probe(&session.jid));
 }
 
-/// Answers a probe from any node with the presence of the account's sessions here, if the sender may see it. A probe
-/// with a recipient is for that session alone.
+/// Responds to a probe from any node with the presence of the account's local sessions, if the sender may see it. A
+/// probe with a recipient targets only that session.
 async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     if let (Some(from), Some(to)) = (&probe.from, &probe.to) {
         if cx.local_sessions(&account.jid).iter().any(|session| session.jid == *to) {
@@ -212,7 +214,8 @@ async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     if from.is_bare() || cx.is_bound(&from) || !cx.hosts().contains(from.domain()) {
         return show_local(cx, account, &from).await;
     }
-    // The probe arrived before the entry of the session that sent it. Later stanzas need not wait.
+
+    // The probe overtook its sender's directory entry. Wait in a separate task so as not to hold up later stanzas.
     let (cx, account) = (cx.clone(), account.clone());
     tokio::spawn(async move {
         for _ in 0..SENDER_CHECKS_MAX {
@@ -224,7 +227,7 @@ async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     });
 }
 
-/// §4.5.2: unavailable presence; §4.6.3: directed presence.
+/// Handles unavailable presence from a client, whether broadcast (§4.5.2) or directed (§4.6.3).
 async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to {
         session.remove_directed(to);
@@ -234,7 +237,7 @@ async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Re
     let was_available = session.set_unavailable();
     broadcast_unavailable(cx, session, &stanza, was_available).await;
     if was_available {
-        // The session itself gets it too, although it is no longer available.
+        // Echo it to the sender, which the broadcast skipped because it is no longer available.
         send_to_session(session, addressed(&stanza, &session.account.jid));
     }
     if was_available && !session.is_invisible() {
@@ -244,7 +247,7 @@ async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Re
     Ok(())
 }
 
-/// §4.5.2: a session that ended without unavailable presence.
+/// Sends unavailable presence on behalf of a session that ended without doing so (§4.5.2).
 async fn ended(cx: &Context, session: &Session) {
     let was_available = session.set_unavailable();
     broadcast_unavailable(cx, session, &unavailable(&session.jid), was_available).await;
@@ -253,7 +256,7 @@ async fn ended(cx: &Context, session: &Session) {
     }
 }
 
-/// Sends unavailable presence once to everybody who knows that the session is available.
+/// Sends unavailable presence once to every entity that knows the session to be available.
 async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza, was_available: bool) {
     let mut informed = HashSet::new();
     if was_available {
@@ -272,8 +275,8 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
     }
 }
 
-/// Stores the time and status of the last logout, if the account has no other session that its contacts see. For
-/// them a session ends when it becomes invisible.
+/// Records the logout time and status, unless the account still has a visible session. To contacts, going invisible
+/// counts as logging out.
 pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) {
     if account.is_anonymous || is_shown(cx, &account.jid) {
         return;
@@ -282,8 +285,7 @@ pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) 
     cx.storage().accounts().record_logout(account.id, &status[..end]);
 }
 
-/// §4.3.2: answers a probe. The answer is the same if the sender may not see the presence, and if the account does not
-/// exist.
+/// Responds to a probe (§4.3.2). An unauthorized sender gets the same response as for a nonexistent account.
 async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> Result<(), StanzaError> {
     let (Some(from), Some(to)) = (probe.from, probe.to) else {
         return Ok(());
@@ -308,8 +310,8 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
     Ok(())
 }
 
-/// §4.6.6: answers a probe of somebody who may not see the account's presence. To recipients of directed presence, such
-/// as rooms, the session that sent it is available, without details.
+/// Responds to a probe from a sender who may not see the account's presence (§4.6.6). If the session has sent it
+/// directed presence, as it would to a room, the response is an available presence with no details.
 async fn answer_stranger(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
     let sessions = cx.local_sessions(&account.jid);
     let is_directed = sessions
@@ -324,7 +326,7 @@ async fn answer_stranger(cx: &Context, account: &Account, from: &Jid, to: &Jid) 
     cx.send(answer).await;
 }
 
-/// The answer to a probe without a subscription.
+/// Builds the response to a probe from a non-subscriber.
 fn unsubscribed(from: &Jid, to: &Jid) -> Stanza {
     let unsubscribed = Stanza::presence(PresenceType::Unsubscribed);
     unsubscribed.from(to.to_bare()).to(from.to_bare())

@@ -11,7 +11,7 @@ use crate::{LiveSettings, errors};
 /// Stores XML that an account's clients share.
 pub(crate) struct Private {
     settings: LiveSettings,
-    /// Newer clients have their bookmarks in nodes.
+    /// Used to sync bookmarks with PEP, where newer clients store them.
     pubsub: Arc<Pubsub>,
 }
 
@@ -44,7 +44,7 @@ impl Feature for Private {
         if elements.iter().any(|element| !has_own_namespace(element)) {
             return Err(StanzaError::with_text(
                 Condition::NotAcceptable,
-                "an element to store needs its own namespace",
+                "a stored element must have its own namespace",
             ));
         }
         match (request.is_set(), elements.as_slice()) {
@@ -55,7 +55,7 @@ impl Feature for Private {
             )),
             (true, []) => Err(StanzaError::with_text(
                 Condition::NotAcceptable,
-                "there is no element to store",
+                "no element to store",
             )),
             (true, elements) => set(self, request, account, elements).await,
         }
@@ -85,12 +85,13 @@ async fn get(feature: &Private, request: &Request, account: &Account, wanted: &E
 async fn set(feature: &Private, request: &Request, account: &Arc<Account>, elements: &[&Element]) -> Answer {
     let cx = &request.cx;
     let max_bytes = feature.settings.load().private.max_bytes;
-    // Of several equal elements the last one stays.
+    // If the request repeats an element, the last one wins.
     let mut bookmarks = None;
     if let Some(list) = elements.iter().rev().find(|element| is_bookmarks(element)) {
         feature.pubsub.lock(request, account).await;
         bookmarks = Some(feature.pubsub.complete_bookmarks(request, account, list).await?);
     }
+
     let others = elements.iter().copied().filter(|element| !is_bookmarks(element));
     let elements: Vec<&Element> = others.chain(&bookmarks).collect();
     let xml: Vec<String> = elements.iter().map(|element| element.to_xml()).collect();
@@ -103,6 +104,7 @@ async fn set(feature: &Private, request: &Request, account: &Arc<Account>, eleme
         .set_all(account.id, &elements, max_bytes)
         .await
         .map_err(|error| errors::storage(cx, "storing private XML", &error, Condition::ResourceConstraint))?;
+
     if let Some(bookmarks) = &bookmarks {
         feature.pubsub.set_bookmarks(request, account, bookmarks).await?;
     }
@@ -113,7 +115,7 @@ fn is_bookmarks(element: &Element) -> bool {
     element.is("storage", ns::OLD_BOOKMARKS)
 }
 
-/// Whether the element has a namespace other than that of the stanza or the request (§3: "a proper namespace").
+/// Returns whether the element has "a proper namespace" (§3), rather than inheriting one from the stanza or query.
 fn has_own_namespace(element: &Element) -> bool {
     !matches!(element.ns.as_str(), "" | ns::CLIENT | ns::SERVER | ns::PRIVATE)
 }

@@ -1,5 +1,5 @@
-//! XEP-0077: In-Band Registration for existing accounts: changing the password, and removing the account. New users
-//! register before they authenticate, which `c2s` handles.
+//! XEP-0077: In-Band Registration for existing accounts, covering password changes and account removal. Sign-up happens
+//! before authentication and is handled by `c2s`.
 
 use std::sync::Arc;
 
@@ -61,7 +61,7 @@ impl Feature for Registration {
         let session = registrant(request)?.clone();
         match Register::parse(&request.payload, request.is_set())? {
             Register::GetForm => Ok(Some(registration_form(
-                "You have an account here. You can choose another password.",
+                "You are already registered. You can choose a new password.",
                 session.jid.local(),
             ))),
             _ if session.client.is_delegated() => Err(StanzaError::with_text(
@@ -74,7 +74,7 @@ impl Feature for Registration {
     }
 }
 
-/// The sender's session, if its account is on the requested host. A guest has no account.
+/// Returns the sender's session if it belongs to a registered account on the addressed host.
 fn registrant(request: &Request) -> Result<&Arc<Session>, StanzaError> {
     let Some(session) = &request.sender else {
         return Err(errors::hidden_account(request));
@@ -86,16 +86,16 @@ fn registrant(request: &Request) -> Result<&Arc<Session>, StanzaError> {
         .is_none_or(|to| to.domain() == session.jid.domain());
     match (session.account.is_anonymous, is_home) {
         (false, true) => Ok(session),
-        (true, _) => Err(StanzaError::with_text(Condition::NotAllowed, "guests have no account")),
+        (true, _) => Err(StanzaError::with_text(Condition::NotAllowed, "guests do not have an account")),
         (_, false) => Err(StanzaError::with_text(
             Condition::RegistrationRequired,
-            "your account is at another server",
+            "your account is on a different server",
         )),
     }
 }
 
 impl Registration {
-    /// §3.3: changes the password.
+    /// Changes the account's password (§3.3).
     async fn change_password(&self, request: &Request, session: &Session, filled: &SubmittedForm) -> Answer {
         if !self.settings.load().registration.password_change {
             return Err(Condition::NotAllowed.into());
@@ -113,6 +113,7 @@ impl Registration {
                 "you can only change the password of your own account",
             ));
         }
+
         let (storage, id) = (request.cx.storage(), session.account.id);
         let role = storage.administrators().role(id).await;
         let role = role.map_err(|error| request.cx.unavailable("changing a password", &error))?;
@@ -120,6 +121,7 @@ impl Registration {
         self.authenticator
             .check_new_password(name, &filled.password, role.is_some())
             .map_err(|error| refusal(request, &error))?;
+
         let _credentials = session.credentials_lock().await;
         let version = session.credentials_version();
         let device = PushDevice {
@@ -138,7 +140,7 @@ impl Registration {
         Ok(None)
     }
 
-    /// §3.2: sends the result, then closes all streams of the account and deletes it.
+    /// Sends the IQ result, then closes all of the account's streams and deletes it (§3.2).
     async fn remove(&self, request: &Request, session: &Session) -> Answer {
         if !self.settings.load().registration.account_removal {
             return Err(Condition::NotAllowed.into());
@@ -152,11 +154,12 @@ impl Registration {
                 "this account is the only owner of the server: make another account an owner first",
             ));
         }
-        // The answer is sent first, because a closing stream accepts no more stanzas.
+
+        // Send the response first, because a closing stream accepts no more stanzas.
         send_to_session(session, request.stanza.result(None));
         cx.prepare_account_deletion(account).await;
         if let Err(error) = storage.accounts().delete(account.id).await {
-            tracing::error!(target: "registration", %error, "could not delete an account whose user removed it");
+            tracing::error!(target: "registration", %error, "failed to delete account at its user's request");
         }
         cx.forget_account(&account.jid);
         Ok(None)

@@ -1,17 +1,18 @@
-//! XEP-0377: Spam Reporting. Stores the reports that users add when they block an address, for administrators.
+//! XEP-0377: Spam Reporting. Stores the reports that users attach to block requests, for administrators to review.
 
 use protocol::{Element, xep::reports::reports};
 use router::{Account, Context};
 use storage::Report;
 
-/// Reports kept of one account.
+/// Maximum number of reports retained per reporting account.
 const REPORTS_MAX: u32 = 100;
 
-/// Stored bytes of a reason and of an explanation. The rest is cut off.
+/// Size to which a report's reason is truncated.
 const REASON_BYTES_MAX: usize = 200;
+/// Size to which a report's free-form text is truncated.
 const TEXT_BYTES_MAX: usize = 2000;
 
-/// Stores the reports in a request whose addresses are blocked now. If that fails, the addresses stay blocked.
+/// Stores the reports attached to a successful block request. A failure is logged and does not undo the block.
 pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     let mut stored = Vec::new();
     for report in reports(block).take(REPORTS_MAX as usize) {
@@ -24,7 +25,7 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
             host = account.jid.domain(),
             reported = report.jid.domain(),
             reason = known.unwrap_or("other"),
-            "a user reported an address"
+            "user reported a JID"
         );
         stored.push(Report {
             id: cx.storage().log().next_id(),
@@ -37,7 +38,7 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
         return;
     }
     if let Err(error) = cx.storage().reports().add(account.id, &stored, REPORTS_MAX).await {
-        tracing::warn!(target: "reports", %error, "could not store the reports of a user");
+        tracing::warn!(target: "reports", %error, "failed to store user's reports");
         base::metrics::DATABASE_ERRORS.increment();
     }
 }

@@ -1,4 +1,4 @@
-//! RFC 6121 §2: the roster, with roster versioning (§2.6, first in XEP-0237).
+//! RFC 6121 §2: roster management, including roster versioning (§2.6, originally XEP-0237).
 
 use std::sync::Arc;
 
@@ -15,13 +15,12 @@ use crate::{
     errors,
 };
 
-/// Maximum number of changes that are pushed one by one after a login. After more changes the client gets the whole
-/// roster.
+/// Maximum number of changes pushed individually after login. A client that is further behind gets the full roster.
 const MAX_PUSHES: usize = 100;
-/// Maximum size of the names of all groups of one contact, in bytes.
+/// Maximum combined size of one contact's group names.
 const MAX_GROUPS_BYTES: usize = 4096;
 
-/// Answers roster requests.
+/// Handles roster gets and sets.
 pub(crate) struct Roster {
     settings: LiveSettings,
 }
@@ -80,22 +79,23 @@ impl Feature for Roster {
         audience::update_watchers(cx, account, before).await;
     }
 
-    /// The roster was changed on another node.
+    /// Pushes a roster change made on another node.
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_order::push_announced(cx, account, &push).await;
     }
 }
 
-/// §2.1.4, §2.6.3: returns the whole roster, or an empty result followed by the changes since the client's version.
+/// Returns the full roster (§2.1.4), or an empty result followed by the changes since the client's version (§2.6.3).
 async fn get(request: &Request, session: &Session) -> Answer {
     let account = &session.account;
-    // Later changes are pushed after this answer.
+    // Holding the lock orders later pushes after this response.
     let mut pushed = account.push_lock().await;
     let is_first = !session.is_interested();
     session.set_interested();
     if account.is_anonymous {
         return Ok(Some(Element::new("query", ns::ROSTER)));
     }
+
     let known = request.payload.get("ver");
     let unavailable = |error| request.cx.unavailable("reading a roster", &error);
     let roster = request.cx.storage().roster();
@@ -124,6 +124,7 @@ async fn get(request: &Request, session: &Session) -> Answer {
         }
         return Ok(None);
     }
+
     let (items, version) = match &in_memory {
         Some(contacts) => {
             let mut items: Vec<RosterItem> = contacts.iter().map(|(_, item)| RosterItem::clone(item)).collect();
@@ -134,6 +135,7 @@ async fn get(request: &Request, session: &Session) -> Answer {
     };
     push_order::begin(&request.cx, session, &mut pushed, version);
     request.keep(pushed);
+
     let mut view = account.shared_view();
     let version = push::version(version, view.fingerprint);
     let own = items.iter().filter(|item| item.listed);
@@ -151,26 +153,24 @@ async fn get(request: &Request, session: &Session) -> Answer {
     Ok(Some(query))
 }
 
-/// The roster in memory, if it can answer a request: the first one of a login, which has just compared it with the
-/// database, and any while the database is away.
+/// Returns the cached roster if it can serve the request. That is the case for a session's first request, because login
+/// has just checked the version against the database, and whenever the database is unavailable.
 async fn in_memory(cx: &Context, session: &Session, is_first: bool) -> Option<Arc<Contacts>> {
-    let (stored, is_away) = (
-        session.recent_roster_version().filter(|_| is_first),
-        cx.storage().is_away(),
-    );
-    if stored.is_none() && !is_away {
+    let stored = if is_first { session.recent_roster_version() } else { None };
+    let is_database_down = cx.storage().is_away();
+    if stored.is_none() && !is_database_down {
         return None;
     }
     let contacts = Arc::clone(&session.account.profile(cx.storage()).await.ok()?.contacts());
-    (is_away || contacts.is_complete() && Some(contacts.version()) >= stored).then_some(contacts)
+    (is_database_down || contacts.is_complete() && Some(contacts.version()) >= stored).then_some(contacts)
 }
 
-/// The subscription that an administrator gives a contact. That of a client is ignored (§2.1.2.5).
+/// Returns the subscription state that an administrator's request sets. Clients cannot set one (§2.1.2.5).
 fn forced_subscription(request: &Request) -> Option<Subscription> {
-    let item = request
-        .payload
-        .find("item", ns::ROSTER)
-        .filter(|_| request.sender.is_none())?;
+    if request.sender.is_some() {
+    return None;
+    }
+    let item = request.payload.find("item", ns::ROSTER)?;
     let all = [
         Subscription::None,
         Subscription::To,
@@ -180,7 +180,7 @@ fn forced_subscription(request: &Request) -> Option<Subscription> {
     all.into_iter().find(|it| item.get("subscription") == Some(it.name()))
 }
 
-/// §2.3, §2.4: adds or changes a contact. Its subscription stays, unless another one is given.
+/// Adds (§2.3) or updates (§2.4) a contact. The subscription state is preserved unless `subscription` overrides it.
 async fn put(
     cx: &Context,
     account: &Account,
@@ -193,7 +193,7 @@ async fn put(
     let details = details.without_shared_groups(&share);
     let decide = |item: Option<&RosterItem>| {
         if share.to && details.is_empty() && State::of(item) == State::default() {
-            // The item has nothing that the shared group does not provide.
+            // The item adds nothing to what the shared group already provides.
             return RosterEdit::Remove;
         }
         let mut item = item.cloned().unwrap_or_default();
@@ -213,11 +213,11 @@ async fn put(
     Ok(None)
 }
 
-/// §2.5: removes a contact and its subscriptions in both directions. Of a shared contact, only the user's own changes
-/// are removed, and the push contains the rest. If there are none, the request is refused.
+/// Removes a contact and cancels subscriptions in both directions (§2.5). For a shared contact, this removes only the
+/// user's customizations and pushes what remains, or fails if there are none.
 ///
-/// Items from an earlier time can have an address that the present rules refuse, or that of the account itself. Nobody
-/// is notified when they are removed.
+/// Legacy items may hold a JID that is no longer valid, or the account's own JID. Removing those sends no
+/// cancellations.
 async fn remove(cx: &Context, account: &Account, address: &str) -> Answer {
     let contact = bare_jid(address);
     let normalised = contact.as_ref().map_or(address, Jid::as_str);
@@ -236,7 +236,7 @@ async fn remove(cx: &Context, account: &Account, address: &str) -> Answer {
     Ok(None)
 }
 
-/// Removes the item that is stored with this address, and pushes the change.
+/// Removes the item stored under `address` and pushes the change.
 async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<RosterEdited, StanzaError> {
     let removed = push_order::remove(cx, account, address)
         .await
@@ -244,7 +244,7 @@ async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<R
     Ok(removed.push(cx, account).await)
 }
 
-/// Error for a contact that is shared by a group, or does not exist.
+/// Returns the error for removing a contact that comes from a shared group or does not exist.
 fn not_removable(account: &Account, contact: &Jid) -> StanzaError {
     let share = account.share(contact.as_str());
     match share.groups.first() {
@@ -256,7 +256,7 @@ fn not_removable(account: &Account, contact: &Jid) -> StanzaError {
     }
 }
 
-/// Name and groups of a contact, which clients may set.
+/// The client-editable fields of a roster item.
 #[derive(Debug, PartialEq, Eq)]
 struct ItemDetails {
     name: String,
@@ -264,7 +264,7 @@ struct ItemDetails {
 }
 
 impl ItemDetails {
-    /// Removes the groups and the name that come from shared groups. They go on following their source.
+    /// Strips the name and groups that come from shared groups, so that they keep tracking later changes there.
     fn without_shared_groups(mut self, share: &Share) -> Self {
         self.groups.retain(|group| !share.groups.contains(group));
         if self.name == share.name {
@@ -282,7 +282,7 @@ impl ItemDetails {
 #[derive(Debug, PartialEq, Eq)]
 enum Edit {
     Put(Jid, ItemDetails),
-    /// The address as the client wrote it.
+    /// Holds the unparsed JID, exactly as the client sent it.
     Remove(String),
 }
 
@@ -291,7 +291,7 @@ impl Edit {
     fn parse(query: &Element, account: &Account, settings: &RosterSettings) -> Result<Self, StanzaError> {
         let mut items = query.elements();
         let (Some(item), None) = (items.next().filter(|item| item.is("item", ns::ROSTER)), items.next()) else {
-            return Err(bad("a roster set has exactly one item"));
+            return Err(bad("a roster set must contain exactly one item"));
         };
         let address = item.get("jid").ok_or_else(|| bad("the item has no jid"))?;
         if item.get("subscription") == Some("remove") {
@@ -307,14 +307,14 @@ impl Edit {
     }
 }
 
-/// Parses an address. Subscriptions are between bare JIDs.
+/// Parses a JID and drops its resource, since subscriptions are between bare JIDs.
 fn bare_jid(address: &str) -> Result<Jid, StanzaError> {
     let jid = address.parse::<Jid>();
     jid.map(|jid| jid.to_bare())
         .map_err(|error| StanzaError::with_text(Condition::JidMalformed, error.to_string()))
 }
 
-/// The contact to add or change.
+/// Parses the JID of a contact to add or update, rejecting the account's own.
 fn contact(address: &str, account: &Account) -> Result<Jid, StanzaError> {
     let contact = bare_jid(address)?;
     if contact == account.jid {
@@ -331,21 +331,21 @@ fn groups(item: &Element, settings: &RosterSettings) -> Result<Vec<String>, Stan
     for group in item.elements().filter(|child| child.is("group", ns::ROSTER)) {
         let name = group.own_text();
         if name.is_empty() {
-            return Err(StanzaError::with_text(Condition::NotAcceptable, "a group has no name"));
+            return Err(StanzaError::with_text(Condition::NotAcceptable, "group name must not be empty"));
         }
         if name.len() > settings.name_bytes {
-            return Err(too_much("a group's name", settings.name_bytes, "bytes"));
+            return Err(too_much("a group name", settings.name_bytes, "bytes"));
         }
         if groups.len() >= settings.max_groups {
             return Err(too_much("the contact", settings.max_groups, "groups"));
         }
         if groups.contains(&name) {
-            return Err(bad("a group is named twice"));
+            return Err(bad("duplicate group name"));
         }
         groups.push(name);
     }
     if groups.iter().map(String::len).sum::<usize>() > MAX_GROUPS_BYTES {
-        return Err(too_much("all groups of a contact together", MAX_GROUPS_BYTES, "bytes"));
+        return Err(too_much("a contact's combined group names", MAX_GROUPS_BYTES, "bytes"));
     }
     Ok(groups)
 }
@@ -357,6 +357,6 @@ fn bad(what: &'static str) -> StanzaError {
 fn too_much(what: &str, limit: usize, unit: &str) -> StanzaError {
     StanzaError::with_text(
         Condition::NotAcceptable,
-        format!("{what} may have {limit} {unit} at most"),
+        format!("{what} must not exceed {limit} {unit}"),
     )
 }

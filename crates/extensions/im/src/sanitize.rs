@@ -1,4 +1,4 @@
-//! Removes forged elements from stanzas: those that only a server, a room or another user may send.
+//! Strips spoofed elements from stanzas, such as those that only a server, a room or another user may add.
 
 use protocol::{
     Child, Condition, IqType, Jid, Kind, ns,
@@ -6,10 +6,10 @@ use protocol::{
 };
 use router::{Feature, FilterResult, Flow, Phase, Side};
 
-/// XEP-0091: the old form of delays.
+/// Namespace for legacy delayed delivery (XEP-0091).
 const OLD_DELAY: &str = "jabber:x:delay";
 
-/// Filters stanzas on the sender's and the recipient's side.
+/// Sanitizes stanzas on both the sending and the receiving side.
 pub(crate) struct Sanitize;
 
 impl Feature for Sanitize {
@@ -29,7 +29,7 @@ impl Feature for Sanitize {
     fn filter(&self, side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         match (side, phase) {
             (_, Phase::Guard) => return refuse_forged_push(flow),
-            // In an IQ, such an element is a request, not a mark of the server: see XEP-0013 §2.4.
+            // In an IQ, these elements are requests rather than server annotations (see XEP-0013 §2.4).
             _ if matches!(flow.stanza.kind, Kind::Iq(_)) => {}
             (Side::Sending, _) => strip_sent(flow),
             (Side::Receiving, _) => strip_received(flow),
@@ -38,8 +38,8 @@ impl Feature for Sanitize {
     }
 }
 
-/// Only the client's own server may send roster pushes (RFC 6121 §2.1.6) and pushes of block lists. Nobody
-/// may ask a client for these lists.
+/// Rejects roster and blocklist IQs sent to a client by anyone but its own server. Only the server may push these lists
+/// (RFC 6121 §2.1.6), and no one may query a client for them.
 fn refuse_forged_push(flow: &Flow<'_>) -> FilterResult {
     let stanza = &flow.stanza;
     let is_push = matches!(stanza.kind, Kind::Iq(IqType::Get | IqType::Set))
@@ -59,15 +59,15 @@ fn refuse_forged_push(flow: &Flow<'_>) -> FilterResult {
     FilterResult::Continue
 }
 
-/// Removes elements that a local client may not send to anybody.
+/// Strips elements that a local client may never send.
 fn strip_sent(flow: &mut Flow<'_>) {
     if let Some(sender) = flow.sender {
         flow.stanza.children.retain(|child| may_client_send(child, &sender.jid));
     }
 }
 
-/// Removes elements that may not be sent to a local account. Stanzas that the server itself sends in the name of its
-/// accounts stay unchanged.
+/// Strips elements that may not be sent to a local account. Stanzas that the server sends on behalf of its own accounts
+/// are left untouched.
 fn strip_received(flow: &mut Flow<'_>) {
     let Some(account) = &flow.recipient else { return };
     if flow.sender.is_some() {
@@ -78,14 +78,14 @@ fn strip_received(flow: &mut Flow<'_>) {
         return;
     }
     let home = account.jid.domain();
-    // Nobody else may send in the name of this domain.
+    // Only this server can send from the account's domain.
     let is_from_here = flow.stanza.from.as_ref().is_some_and(|from| from.domain() == home);
     if !is_from_here {
         flow.stanza.children.retain(|child| may_other_server_send(child, home));
     }
 }
 
-/// Whether a client may send this element.
+/// Returns whether a client may send `child`. Rewrites a `<delay/>` in place to name the sender.
 fn may_client_send(child: &mut Child, sender: &Jid) -> bool {
     match child.name() {
         "stanza-id" => !child.is_in(ns::STANZA_IDS),
@@ -99,7 +99,7 @@ fn may_client_send(child: &mut Child, sender: &Jid) -> bool {
     }
 }
 
-/// Adds the sender to a delay. Returns false for a delay in the name of another.
+/// Sets a delay's `from` to the sender. Returns `false` if the delay is malformed or claims to be from another entity.
 fn add_delay_sender(child: &mut Child, sender: &Jid) -> bool {
     let element = child.to_element();
     let (Some(delay), claimed) = (Delay::parse(&element), element.get("from")) else {
@@ -116,8 +116,8 @@ fn add_delay_sender(child: &mut Child, sender: &Jid) -> bool {
     true
 }
 
-/// Whether a client may send this element to an account, rather than to a room or service. In a copy for several
-/// recipients, the server itself has written their addresses.
+/// Returns whether a client may send `child` to an account, as opposed to a room or service. `<addresses/>` is allowed
+/// in a multicast copy, where the server generated it.
 fn may_client_send_to_account(child: &Child, is_copy: bool) -> bool {
     match child.name() {
         "x" => !child.is_in(ns::MUC_USER),
@@ -126,8 +126,8 @@ fn may_client_send_to_account(child: &Child, is_copy: bool) -> bool {
     }
 }
 
-/// Whether another server or service may send this element to an account of the domain `home`. It may not send
-/// elements in the name of that domain.
+/// Returns whether a remote server or a service may send `child` to an account on `home`. Elements that claim to
+/// originate from that host are not allowed.
 fn may_other_server_send(child: &Child, home: &str) -> bool {
     let is_local = |jid: &Jid| jid.domain() == home;
     match child.name() {

@@ -1,8 +1,7 @@
-//! XEP-0055: Jabber Search. Users of this server find each other by the names of their accounts, and by those in their
-//! vCards.
+//! XEP-0055: Jabber Search. Lets local users find each other by username or by the names in their vCards.
 //!
-//! A host answers at its own address, and at `search.` and its domain. Clients that come from Openfire look only for such
-//! a service, and expect its short form.
+//! Search is available at both the host's own JID and `search.<host>`. Clients written for Openfire look only for the
+//! separate service, and expect its short search form.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -11,7 +10,7 @@ use protocol::{
     Condition, Element, IqType, Jid, Kind, StanzaError, ns,
     xep::{
         disco::{Identity, Info, Item, Items},
-        search::{Names, Search as Wanted, search_form, short_search_form},
+        search::{Names, Search as SearchRequest, search_form, short_search_form},
     },
 };
 use pubsub::Pubsub;
@@ -23,25 +22,25 @@ use storage::{FoundPerson, PersonQuery, WithoutVcard};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard};
 
-/// People in one answer.
+/// Maximum number of users in a response.
 const RESULTS_MAX: u32 = 50;
 
-/// People whose names match and of whom it is checked whether the searcher may see them.
+/// Maximum number of matches whose visibility is checked per search.
 const CHECKED_MAX: usize = 200;
 
-/// Cost of one search against the sender's rate limit, in bytes.
+/// Rate limit cost of one search, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
 
-/// Subdomain of the service, below the domain of its host.
+/// Prefix added to a host's domain to form the service's domain.
 const PREFIX: &str = "search.";
 
-/// Name of the service for users.
+/// Display name shown in service discovery.
 const NAME: &str = "User search";
 
-/// Answers searches at the server's address, and gives each host its service.
+/// Handles searches addressed to a host, and registers each host's search service.
 pub(crate) struct Search {
     directory: Arc<UserDirectory>,
-    /// Domains of the service.
+    /// The service's registrations, keyed by domain.
     served: Mutex<HashMap<String, Registration>>,
 }
 
@@ -97,9 +96,14 @@ impl Feature for Search {
 
     async fn settings_changed(&self, cx: &Context) {
         let mut served = self.served.lock();
-        let hosts = cx.hosts().list().into_iter().filter(|_| self.is_enabled());
-        let domains: Vec<String> = hosts.map(|host| format!("{PREFIX}{host}")).collect();
-        // Only a domain that is still ours stays. One that a component has had may be free again.
+        let domains: Vec<String> = if self.is_enabled() {
+        let hosts = cx.hosts().list().into_iter();
+        hosts.map(|host| format!("{PREFIX}{host}")).collect()
+        } else {
+        Vec::new()
+        };
+
+        // Drop the registrations that a component has displaced, and register any domain that is free again.
         let services: HashMap<_, _> = cx.services().into_iter().collect();
         let is_ours = |domain: &String| services.get(domain).is_some_and(|service| service.is_fallback());
         served.retain(|domain, _| domains.contains(domain) && is_ours(domain));
@@ -110,10 +114,10 @@ impl Feature for Search {
     }
 }
 
-/// The service of all hosts.
+/// The search service, shared by all hosts.
 struct UserDirectory {
     settings: LiveSettings,
-    /// The nodes of which vCards are copies.
+    /// Checks access to the PEP nodes that vCards mirror.
     pubsub: Arc<Pubsub>,
 }
 
@@ -122,7 +126,7 @@ impl Service for UserDirectory {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let is_get = match flow.stanza.kind {
             Kind::Iq(kind) if kind.is_request() => kind == IqType::Get,
-            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.
             Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
             Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         };
@@ -135,6 +139,7 @@ impl Service for UserDirectory {
             .strip_prefix(PREFIX)
             .filter(|host| cx.hosts().contains(host));
         let host = host.ok_or(Condition::ServiceUnavailable)?;
+
         let answer = match (payload.name(), payload.ns()) {
             ("query", ns::DISCO_INFO | ns::DISCO_ITEMS) if payload.attr("node").is_some() => {
                 return Err(Condition::ItemNotFound.into());
@@ -175,20 +180,21 @@ impl Service for UserDirectory {
 }
 
 impl UserDirectory {
-    /// Answers a search with the people whom the searcher may see.
+    /// Runs a search and returns the matching users that are visible to `searcher`.
     async fn search(&self, searcher: &Searcher<'_>, payload: &Element) -> Result<Element, StanzaError> {
-        let wanted = Wanted::parse(payload)?;
+        let wanted = SearchRequest::parse(payload)?;
         let cx = searcher.cx;
         let host = cx.hosts().id(searcher.host).ok_or(Condition::ServiceUnavailable)?;
         if let Some(session) = searcher.session {
             session.add_cost(SEARCH_COST);
         }
+
         let query = searcher.query(&wanted).await?;
         let vcards = cx.storage().vcards();
         let (mut found, mut checked, mut last) = (Vec::<(Jid, Names)>::new(), 0, None);
         while found.len() < RESULTS_MAX as usize && checked < CHECKED_MAX {
             let page = vcards.search(host, &query, last, RESULTS_MAX).await;
-            let page = page.map_err(|error| cx.unavailable("searching for people", &error))?;
+            let page = page.map_err(|error| cx.unavailable("searching for users", &error))?;
             last = page.last().map(|person| person.account);
             let is_last_page = page.len() < RESULTS_MAX as usize;
             checked += page.len();
@@ -205,7 +211,7 @@ impl UserDirectory {
         Ok(wanted.results(&found))
     }
 
-    /// Address of a person, if the searcher may read the vCard, or could if there were one.
+    /// Returns the user's JID if `searcher` is allowed to read their vCard, whether or not they have one.
     async fn shown_to(&self, searcher: &Searcher<'_>, person: &FoundPerson) -> Result<Option<Jid>, StanzaError> {
         let Searcher { cx, jid: reader, .. } = *searcher;
         let unavailable = |error| cx.unavailable("looking up an account", &error);
@@ -222,38 +228,38 @@ impl UserDirectory {
     }
 }
 
-/// Somebody who may search among the accounts of a host.
+/// A requester who is authorized to search a host's accounts.
 struct Searcher<'a> {
     cx: &'a Context,
     jid: &'a Jid,
-    /// `None` for a component, or for a sender that an administrator has named.
+    /// `None` for a component or a sender that an administrator has marked as trusted.
     session: Option<&'a Session>,
     host: &'a str,
 }
 
 impl<'a> Searcher<'a> {
-    /// Refuses guests, and the users of other servers unless they are trusted.
+    /// Authorizes a requester, rejecting guests and untrusted remote users.
     fn check(cx: &'a Context, jid: &'a Jid, session: Option<&'a Session>, host: &'a str) -> Result<Self, StanzaError> {
         let may_search = match session {
             Some(session) => !session.account.is_anonymous,
-            // A room passes on what its occupants ask.
+            // Exclude rooms, which relay their occupants' requests.
             None => cx.trust_policy().trust_of_server(jid) == Trust::Trusted && !cx.trust_policy().is_relay(jid),
         };
-        let refusal = || StanzaError::with_text(Condition::Forbidden, "only users with an account here may search");
+        let refusal = || StanzaError::with_text(Condition::Forbidden, "only registered users of this server may search");
         may_search
             .then_some(Self { cx, jid, session, host })
             .ok_or_else(refusal)
     }
 
-    /// The query for the database.
-    async fn query(&self, wanted: &Wanted) -> Result<PersonQuery, StanzaError> {
+    /// Builds the database query for a search request.
+    async fn query(&self, wanted: &SearchRequest) -> Result<PersonQuery, StanzaError> {
         let [localpart, name, email] = wanted.any_of.clone();
-        // Users also enter whole JIDs.
+        // Users sometimes enter a complete JID instead of a username.
         let domain = format!("@{}", self.host);
         let localpart = localpart.map(|text| text.to_lowercase().trim_end_matches(&domain).to_owned());
         let mut texts = localpart.iter().chain(&wanted.texts);
         let whole_name = texts.find(|text| !text.is_empty()).cloned();
-        // People without a vCard have published nothing. Whoever can register an account must not get a list of them.
+        // Users without a vCard have published nothing, so registering an account must not be enough to enumerate them.
         let without_vcard = match self.session.map(|session| &session.account) {
             Some(account) if account.jid.domain() != self.host => WithoutVcard::Hidden,
             Some(account) if self.is_young(account).await? => WithoutVcard::Named(whole_name.unwrap_or_default()),

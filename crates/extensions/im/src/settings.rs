@@ -1,4 +1,4 @@
-//! Settings of the features. They can change while the server runs; each request uses the current ones.
+//! Properties for the IM features. They can change at runtime, and each request sees the current values.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,37 +12,37 @@ use storage::{ArchiveLimits, ArchiveRule};
 /// The current settings, shared by all features.
 pub type LiveSettings = base::settings::Live<Settings>;
 
-/// Settings of all features, each under the name of its feature.
+/// Property values for all features, grouped by feature.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
     /// In-band registration for existing accounts (XEP-0077).
     #[properties]
     pub registration: RegistrationSettings,
-    /// Messages that each user gets once.
+    /// Welcome message and message of the day.
     #[properties]
     pub greetings: GreetingSettings,
     /// Contact addresses (XEP-0157).
     #[properties]
     pub contacts: ContactSettings,
-    /// Status of the server during an outage (XEP-0455).
+    /// Service outage status (XEP-0455).
     #[properties]
     pub outage_status: OutageStatusSettings,
     /// vCards (XEP-0054).
     #[properties]
     pub vcard: VcardSettings,
-    /// Search for people (XEP-0055).
+    /// User search (XEP-0055).
     #[properties]
     pub search: SearchSettings,
     /// Software version (XEP-0092).
     #[properties]
     pub version: VersionSettings,
-    /// Messages for accounts without a session (XEP-0160).
+    /// Offline messages (XEP-0160).
     #[properties]
     pub offline: OfflineSettings,
-    /// Notifications for clients without a connection (XEP-0357).
+    /// Push notifications (XEP-0357).
     #[properties]
     pub push: PushSettings,
-    /// Archives of messages (XEP-0313).
+    /// Message archives (XEP-0313).
     #[properties]
     pub archive: ArchiveSettings,
     /// External services (XEP-0215).
@@ -54,54 +54,55 @@ pub struct Settings {
     /// Rosters and subscriptions (RFC 6121 §2, §3).
     #[properties]
     pub roster: RosterSettings,
-    /// Block lists (XEP-0191).
+    /// Per-user blocklists (XEP-0191).
     #[properties]
     pub blocking: BlockingSettings,
     /// Private XML storage (XEP-0049).
     #[properties]
     pub private: PrivateSettings,
-    /// Stanzas for several recipients (XEP-0033).
+    /// Multicast (XEP-0033).
     #[properties]
     pub multicast: MulticastSettings,
-    /// List of an account's devices (XEP-0494).
+    /// Device lists (XEP-0494).
     #[properties]
     pub devices: DeviceSettings,
 }
 
 impl Settings {
-    /// Wraps the settings, so that they can be shared and changed.
+    /// Wraps the settings so that they can be shared and replaced atomically.
     #[must_use]
     pub fn live(self) -> LiveSettings {
         Arc::new(ArcSwap::from_pointee(self))
     }
 }
 
-/// Limits of rosters.
+/// Limits on rosters and subscription requests.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct RosterSettings {
-    /// Applies to each account's contact list (roster).
+    /// Applies to each account's roster (contact list).
     #[property("roster.max_items", "Maximum number of contacts", range = 1..=100_000)]
     #[default(2000)]
     pub max_items: usize,
-    /// How many groups a user can put the same contact in.
-    #[property("roster.max_groups", "Maximum number of groups of a contact", range = 0..=1000)]
+    /// The number of roster groups that a single contact can belong to.
+    #[property("roster.max_groups", "Maximum groups per contact", range = 0..=1000)]
     #[default(50)]
     pub max_groups: usize,
-    /// Counts the addresses, names and groups of all contacts. Each additional group of a contact adds 64 bytes.
-    #[property("roster.max_bytes", "Maximum size of a contact list", range = 16_384..=16_777_216)]
+    /// Counts the JIDs, names and groups of all contacts. Each additional group that a contact belongs to adds 64
+    /// bytes.
+    #[property("roster.max_bytes", "Maximum roster size", range = 16_384..=16_777_216)]
     #[default(1024 * 1024)]
     pub max_bytes: usize,
-    /// Measured in bytes. Also applies to group names in a contact list.
+    /// Measured in bytes. Also applies to roster group names.
     #[property("roster.name_bytes", "Maximum size of a contact’s name", range = 1..=10_000)]
     #[default(1023)]
     pub name_bytes: usize,
-    /// How many requests from strangers can wait for an account's answer. Further requests are refused. Other servers
-    /// can use three quarters of this limit, and a single domain one fifth.
+    /// The number of requests from strangers that can be pending for one account. Further requests are rejected. Remote
+    /// servers can use three quarters of this limit, and a single domain one fifth.
     #[property("roster.max_requests", "Maximum pending incoming contact requests", range = 1..=10_000)]
     #[default(200)]
     pub max_requests: usize,
-    /// How many requests an account can have sent that are still unanswered.
+    /// The number of requests sent by one account that can be awaiting a response.
     #[property("roster.max_outgoing_requests", "Maximum pending outgoing contact requests", range = 1..=100_000)]
     #[default(500)]
     pub max_asks: usize,
@@ -111,19 +112,19 @@ pub struct RosterSettings {
     pub request_bytes: usize,
 }
 
-/// Policy for messages that no session takes.
+/// Policy for messages that no session accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OfflinePolicy {
-    /// The message is stored. If the quota is full, the sender gets an error.
+    /// Store the message, or bounce it if the quota is exhausted.
     #[default]
     StoreOrBounce,
-    /// The message is stored, even if the quota is full.
+    /// Store the message regardless of the quota.
     Always,
-    /// The message is stored. If the quota is full, it is dropped.
+    /// Store the message, or drop it if the quota is exhausted.
     StoreOrDrop,
-    /// The sender gets an error.
+    /// Return an error to the sender without storing the message.
     Bounce,
-    /// The message is dropped.
+    /// Silently drop the message.
     Drop,
 }
 
@@ -145,18 +146,18 @@ impl Choice for OfflinePolicy {
     ];
 }
 
-/// Settings of offline messages.
+/// Offline queue policy and quota.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct OfflineSettings {
-    /// Messages that no session accepts are stored up to the account's limit. Beyond that, they are returned
-    /// (store-or-bounce) or discarded (store-or-drop). The value always ignores the limit; bounce and drop store
+    /// Messages that no session accepts are stored up to the account's quota. Beyond that, they are bounced
+    /// (store-or-bounce) or discarded (store-or-drop). The value "always" ignores the quota; "bounce" and "drop" store
     /// nothing.
-    #[property("offline.policy", "Messages for users who are offline")]
+    #[property("offline.policy", "Offline message policy")]
     #[effects(none)]
     pub policy: OfflinePolicy,
     /// Counts offline messages and messages that clients have not acknowledged. One sender can use half of this limit,
-    /// strangers from other servers a quarter, and strangers from a single domain one twentieth.
+    /// strangers from remote servers a quarter, and strangers from a single domain one twentieth.
     #[property("offline.quota_messages", "Maximum stored messages per account", range = 1..=1_000_000)]
     #[default(1000)]
     pub max_messages: u64,
@@ -168,12 +169,12 @@ pub struct OfflineSettings {
     pub max_bytes: u64,
 }
 
-/// Settings of archives.
+/// Archiving rules, retention and quotas.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct ArchiveSettings {
     /// Lets users see the same conversations on all their devices (XEP-0313).
-    #[property("archive.enabled", "Archive the messages of users")]
+    #[property("archive.enabled", "Archive user messages")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
@@ -182,9 +183,9 @@ pub struct ArchiveSettings {
     #[property("archive.default", "Messages archived by default")]
     #[effects(none)]
     pub default: ArchiveRule,
-    /// Limits of archives without limits of their own.
+    /// Default retention limits, which hosts and accounts can override.
     #[property(
-        "archive.retention_days", "Archived messages are kept for", part = max_days, range = 0..=36_500,
+        "archive.retention_days", "Archive retention period", part = max_days, range = 0..=36_500,
         description = "Older messages are permanently deleted from the archives. Hosts and accounts can have their \
              own limits. 0: never delete."
     )]
@@ -193,7 +194,7 @@ pub struct ArchiveSettings {
         description = "When an archive is full, the oldest messages are deleted first. Hosts and accounts can have \
              their own limits. 0: no limit."
     )]
-    // Long enough for a new device to have the conversations of the last months, but not for ever.
+    // Long enough for a new device to sync months of history, without keeping messages forever.
     #[default(ArchiveLimits { max_days: 365, max_messages: 100_000 })]
     pub limits: ArchiveLimits,
     /// Messages from strangers do not count. When the archive is full, new messages replace the oldest. 0: no limit.
@@ -208,52 +209,52 @@ pub struct ArchiveSettings {
     /// limit.
     #[property("archive.room_max_bytes", "Maximum archive size per room", range = 0..=1 << 40)]
     pub room_max_bytes: u64,
-    /// For messages from users of other domains who are not members. A single domain can use a quarter of this space.
-    /// When it is full, the domains using the most lose their oldest messages.
+    /// Applies to messages from remote users who are not members of the room. A single domain can use a quarter of this
+    /// space. When it is full, the domains using the most lose their oldest messages.
     #[property(
         "archive.room_stranger_bytes", "Archive space for strangers per room", range = 1 << 20..=1 << 40
     )]
-    // In a public room, or one with a partner company, most occupants are strangers.
+    // Most occupants are strangers in a public room, or in one shared with a partner company.
     #[default(1 << 30)]
     pub room_stranger_bytes: u64,
-    /// Per host, for messages from strangers on other servers. A single domain can use a quarter of this space. When it
-    /// is full, the domains using the most lose their oldest messages.
+    /// Applies per host to messages from strangers on remote servers. A single domain can use a quarter of this space.
+    /// When it is full, the domains using the most lose their oldest messages.
     #[property(
         "archive.compliance_stranger_bytes", "Space for strangers in a compliance archive", range = 1 << 20..=1 << 40
     )]
     #[default(4 << 30)]
     pub compliance_stranger_bytes: u64,
-    /// The most messages that a client gets in one response when it reads an archive.
+    /// The maximum number of messages returned for one archive query.
     #[property("archive.max_page_size", "Messages per archive page", range = 10..=1000)]
     #[default(250)]
     pub page_messages: u32,
     /// The full-text index takes about as much space as the messages themselves. Encrypted messages cannot be searched
     /// (XEP-0431).
-    #[property("archive.full_text", "Users can search their archives for words")]
+    #[property("archive.full_text", "Enable full-text archive search")]
     #[effects(none)]
     pub has_full_text: bool,
 }
 
-/// Limit of stanzas for several recipients.
+/// Limits on multicast stanzas.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct MulticastSettings {
-    /// Clients can address one message to several recipients (XEP-0033). 0: turns this off.
-    #[property("multicast.max_recipients", "Maximum number of recipients of a message", range = 0..=1000)]
+    /// Clients can address one message to several recipients (XEP-0033). 0: disables multicast.
+    #[property("multicast.max_recipients", "Maximum recipients per message", range = 0..=1000)]
     #[effects(none)]
     #[default(50)]
     pub max_recipients: usize,
 }
 
-/// Limits of block lists.
+/// Limits on per-user blocklists.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct BlockingSettings {
-    /// Applies to each account's own block list (XEP-0191).
-    #[property("blocking.max_items", "Maximum number of blocked addresses", range = 1..=100_000)]
+    /// Applies to each account's own blocklist (XEP-0191).
+    #[property("blocking.max_items", "Maximum number of blocked JIDs", range = 1..=100_000)]
     #[default(10_000)]
     pub max_items: usize,
-    /// Counts all addresses that one account has blocked.
-    #[property("blocking.max_bytes", "Maximum size of a block list", range = 4096..=16_777_216)]
+    /// The total size of all JIDs that one account has blocked.
+    #[property("blocking.max_bytes", "Maximum blocklist size", range = 4096..=16_777_216)]
     #[default(256 * 1024)]
     pub max_bytes: usize,
 }
@@ -263,7 +264,7 @@ pub struct BlockingSettings {
 pub enum VcardAudience {
     /// Contacts in the account's roster.
     Contacts,
-    /// Everybody, as at other servers. Strangers can then find out that an account with a vCard exists.
+    /// Everyone, as in other XMPP servers. This lets strangers discover that an account with a vCard exists.
     #[default]
     Everybody,
 }
@@ -271,14 +272,14 @@ pub enum VcardAudience {
 impl Choice for VcardAudience {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Contacts, "contacts", StaticText("Only contacts")),
-        (Self::Everybody, "everybody", StaticText("Everybody")),
+        (Self::Everybody, "everybody", StaticText("Everyone")),
     ];
 }
 
-/// Settings of vCards.
+/// vCard visibility and size limit.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct VcardSettings {
-    /// If everybody can see vCards, strangers can find out that an account with a vCard exists.
+    /// If everyone can see vCards, strangers can discover that an account with a vCard exists.
     #[property("vcard.audience", "Who can see vCards")]
     #[effects(none)]
     pub audience: VcardAudience,
@@ -289,7 +290,7 @@ pub struct VcardSettings {
     pub max_bytes: usize,
 }
 
-/// Settings of the search for people.
+/// User search settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SearchSettings {
     /// The search covers account names and the names in vCards (XEP-0055).
@@ -299,7 +300,7 @@ pub struct SearchSettings {
     pub is_enabled: bool,
 }
 
-/// Limit of private XML storage.
+/// Quota for private XML storage.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PrivateSettings {
     /// Counts all private XML that clients store for one account (XEP-0049).
@@ -309,41 +310,41 @@ pub struct PrivateSettings {
     pub max_bytes: usize,
 }
 
-/// Settings of the software version.
+/// Controls the response to software version queries.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct VersionSettings {
-    /// When off, the server reports only its name (XEP-0092).
-    #[property("version.shown", "Report the version of this server")]
+    /// When disabled, the server reports only its name (XEP-0092).
+    #[property("version.shown", "Report the server version")]
     #[effects(none)]
     #[default(true)]
     pub is_shown: bool,
 }
 
-/// Contact addresses of this server, as URIs (`xmpp:…`, `mailto:…`, `https:…`), by purpose.
+/// The server's contact addresses as URIs (`xmpp:…`, `mailto:…`, `https:…`), grouped by purpose.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ContactSettings {
-    /// Where users can get help. Published to clients and other servers (XEP-0157).
+    /// Where users can get help. Published to clients and remote servers (XEP-0157).
     #[property("contacts.support", "Support contacts", list = URIS)]
     #[effects(none)]
     pub support: Vec<String>,
-    /// How to reach the people who run this server (XEP-0157).
+    /// How to reach this server's administrators (XEP-0157).
     #[property("contacts.admin", "Administrator contacts", list = URIS)]
     #[effects(none)]
     pub admin: Vec<String>,
     /// Where to report spam and other abuse (XEP-0157).
-    #[property("contacts.abuse", "Contacts for abuse reports", list = URIS)]
+    #[property("contacts.abuse", "Abuse contacts", list = URIS)]
     #[effects(none)]
     pub abuse: Vec<String>,
     /// Where to report vulnerabilities (XEP-0157).
-    #[property("contacts.security", "Contacts for security reports", list = URIS)]
+    #[property("contacts.security", "Security contacts", list = URIS)]
     #[effects(none)]
     pub security: Vec<String>,
     /// Where to send comments and suggestions about this server (XEP-0157).
-    #[property("contacts.feedback", "Contacts for feedback", list = URIS)]
+    #[property("contacts.feedback", "Feedback contacts", list = URIS)]
     #[effects(none)]
     pub feedback: Vec<String>,
-    /// Where to send business enquiries (XEP-0157).
-    #[property("contacts.sales", "Contacts for sales", list = URIS)]
+    /// Where to send business inquiries (XEP-0157).
+    #[property("contacts.sales", "Sales contacts", list = URIS)]
     #[effects(none)]
     pub sales: Vec<String>,
     /// Where users can check whether this server is up (XEP-0157).
@@ -366,23 +367,23 @@ pub struct ExternalServiceSettings {
     #[effects(LastingAccess)]
     pub secret: Option<String>,
     /// How long a client can use the TURN credentials it was given.
-    #[property("external_services.credentials_secs", "Credentials are valid for", range = 60..=7 * DAY)]
+    #[property("external_services.credentials_secs", "TURN credential lifetime", range = 60..=7 * DAY)]
     #[effects(none)]
     #[default(Duration::from_secs(86_400))]
     pub credentials_lifetime: Duration,
 }
 
-/// Address at which clients read about an outage.
+/// URLs where clients can find outage information.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct OutageStatusSettings {
-    /// Addresses of JSON files that tell clients about an outage when they cannot connect (XEP-0455). Keep these files
-    /// on another machine.
+    /// URLs of JSON files that clients check for outage information when they cannot connect (XEP-0455). Serve these
+    /// files from a different machine.
     #[property("outage_status.files", "Outage status files", list = WEB_ADDRESSES)]
     #[effects(none)]
     pub files: Vec<String>,
 }
 
-/// Clients that have logged in to an account.
+/// Retention of device records.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DeviceSettings {
     /// Applies to each account's device list (XEP-0494). 0: devices are not stored, and there is no list.
@@ -392,7 +393,7 @@ pub struct DeviceSettings {
     pub keep_days: u32,
 }
 
-/// Messages that each user gets once. Empty: none.
+/// Messages sent once to each user. An empty string disables the message.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct GreetingSettings {
     /// Sent to new users the first time they come online.
@@ -422,19 +423,19 @@ pub struct RegistrationSettings {
 
 const CALL_SERVERS: Check = Check {
     allowed: StaticText(
-        "addresses such as \"turn:turn.example.org:3478?transport=udp\", beginning with turn, turns, stun or stuns",
+        "URIs with the scheme turn, turns, stun or stuns, such as \"turn:turn.example.org:3478?transport=udp\"",
     ),
     is_allowed: |text| text.parse::<ExternalService>().is_ok(),
 };
 const MESSAGE: Check = Check {
-    allowed: StaticText("texts of up to 8000 characters"),
+    allowed: StaticText("text of up to 8000 characters"),
     is_allowed: |text| {
         let is_control = |character: char| character.is_control() && !matches!(character, '\r' | '\n' | '\t');
         text.chars().count() <= 8000 && !text.contains(is_control)
     },
 };
 const URIS: Check = Check {
-    allowed: StaticText("addresses that begin with xmpp:, mailto:, https:, http: or tel:"),
+    allowed: StaticText("URIs starting with xmpp:, mailto:, https:, http: or tel:"),
     is_allowed: |text| {
         let is_uri = ["xmpp:", "mailto:", "https:", "http:", "tel:"]
             .iter()
@@ -443,7 +444,7 @@ const URIS: Check = Check {
     },
 };
 const WEB_ADDRESSES: Check = Check {
-    allowed: StaticText("addresses that begin with https: or http:"),
+    allowed: StaticText("URLs starting with https: or http:"),
     is_allowed: |text| {
         let is_web = text.starts_with("https://") || text.starts_with("http://");
         is_web && text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic())

@@ -20,7 +20,7 @@ use crate::{
     errors,
 };
 
-/// Announces changes of shared groups, and tells clients which groups of their rosters are shared.
+/// Pushes shared group changes, and lets clients query which of their roster groups are shared.
 pub(crate) struct SharedRosters;
 
 #[async_trait]
@@ -33,7 +33,7 @@ impl Feature for SharedRosters {
         &[(To::OwnAccount, "sharedgroup", ns::SHARED_GROUPS)]
     }
 
-    // COMPAT(Spark, 3.0): it asks at its start, and then does not offer to edit these groups.
+    // COMPAT(Spark, 3.0): sends this query at startup and makes the returned groups read-only.
     async fn answer(&self, request: &Request) -> Answer {
         if request.is_set() {
             return Err(errors::wrong_type());
@@ -51,8 +51,8 @@ impl Feature for SharedRosters {
     }
 }
 
-/// Maximum number of changes that are pushed to a session one by one. After more changes its stream is closed, and the
-/// client loads the whole roster when it logs in again.
+/// Maximum number of changes pushed to a session individually. Beyond this, the stream is closed so that the client
+/// logs in again and reloads the full roster.
 const LIVE_PUSHES_MAX: usize = 1_000;
 
 /// Updates all rosters before any presence is sent, so that no presence comes from an unknown contact.
@@ -71,39 +71,44 @@ async fn announce_change(cx: &Context, change: &SharingChange) {
         affected.sessions.push(session);
     }
     accounts.retain(|_, account| account.affected_contacts != Affected::Nobody);
+
     for account in accounts.values() {
         let pushed = account.account.push_lock().await;
         if let Err(error) = account.account.profile(cx.storage()).await {
-            tracing::warn!(target: "roster", %error, "could not update a roster after a change of groups");
+            tracing::warn!(target: "roster", %error, "failed to update roster after a group change");
         }
         account.push(change, *pushed);
         drop(pushed);
-        // Lets other tasks run in between.
+        // Avoid starving other tasks.
         tokio::task::yield_now().await;
     }
+
     for account in accounts.values() {
         account.show(cx, change).await;
     }
 }
 
-/// An account with sessions here that is affected by the change.
+/// An account that is affected by the change and has sessions on this node.
 struct AffectedAccount<'a> {
     account: Arc<Account>,
     sessions: Vec<Arc<Session>>,
     affected_contacts: Affected<'a>,
 }
 
-/// Changes in who sees an account's presence, and in whom it sees.
+/// Changes in presence visibility between an account and its contacts.
 #[derive(Default)]
 struct PresenceChanges {
+    /// Contacts who can now see the account.
     shown: Vec<Jid>,
+    /// Contacts who can no longer see the account.
     hidden: Vec<Jid>,
+    /// Contacts whom the account can now see.
     newly_seen: Vec<Jid>,
 }
 
 impl AffectedAccount<'_> {
-    /// Sends roster pushes to the sessions that requested the roster (RFC 6121 §2.1.6). `pushed` is the version up to
-    /// which the user's own changes were pushed.
+    /// Sends roster pushes to interested sessions (RFC 6121 §2.1.6). `pushed` is the last version pushed for the
+    /// personal roster.
     fn push(&self, change: &SharingChange, pushed: Option<i64>) {
         let Some(profile) = self.account.loaded() else { return };
         let contacts = profile.contacts();
@@ -121,13 +126,14 @@ impl AffectedAccount<'_> {
                 }
             })
             .collect();
+
         let own_version = pushed.unwrap_or_else(|| contacts.version());
         let version = push::version(own_version, change.after.fingerprint(&self.account.jid));
         for session in self.sessions.iter().filter(|session| session.is_interested()) {
             if items.len() > LIVE_PUSHES_MAX {
                 session.close(StreamError::with_text(
                     StreamCondition::Reset,
-                    "the roster has changed a lot; log in again to load it",
+                    "too many roster changes; log in again to reload the roster",
                 ));
                 continue;
             }
@@ -143,7 +149,7 @@ impl AffectedAccount<'_> {
         }
     }
 
-    /// Contacts whose roster items may have changed, sorted.
+    /// Returns the contacts whose roster items may have changed.
     fn candidates(&self, change: &SharingChange) -> BTreeSet<Jid> {
         match self.affected_contacts {
             Affected::Nobody => BTreeSet::new(),
@@ -152,7 +158,7 @@ impl AffectedAccount<'_> {
                 let views = [&change.before, &change.after].map(|index| index.view(&self.account.jid));
                 let contacts = views.into_iter().flat_map(|view| view.contacts.into_keys());
                 let mut candidates: BTreeSet<Jid> = contacts.collect();
-                // A contact that only sees the account is in the roster if the user added it.
+                // A contact who only watches the account is not in those views, but the user may have added them.
                 let own = self.account.loaded().map(|profile| {
                     profile
                         .contacts()
@@ -197,10 +203,11 @@ impl AffectedAccount<'_> {
                 accounts.into_iter().flatten().flatten().collect()
             }
         };
+
         let mut changes = PresenceChanges::default();
         for other in others.into_iter().filter(|other| !blocked.matches(other)) {
             let (me, bare) = (self.bare_jid(), other.as_str());
-            // A subscription in the roster stays, whatever the groups say.
+            // A subscription in the personal roster is unaffected by group changes.
             let own = State::of(contacts.get(bare).map(Arc::as_ref));
             let [was, is] = [&change.before, &change.after].map(|index| index.share(me, bare));
             if !own.to && !was.to && is.to {

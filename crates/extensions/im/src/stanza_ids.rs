@@ -1,11 +1,12 @@
-//! XEP-0359: Unique and Stable Stanza IDs. Announces that accounts give ids to messages.
+//! XEP-0359: Unique and Stable Stanza IDs.
 //!
-//! The router adds the ids when it stores a message (`routing/router/src/message_store.rs`). `sanitize` removes forged ones.
+//! The router assigns IDs when it stores a message (see `routing/router/src/message_store.rs`), and the `sanitize`
+//! feature strips forged ones.
 
 use protocol::ns;
 use router::{Disco, Feature, Xep};
 
-/// Announces stanza ids.
+/// Advertises stanza ID support in each account's disco#info.
 pub(crate) struct StanzaIds;
 
 impl Feature for StanzaIds {

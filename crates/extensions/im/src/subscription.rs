@@ -1,5 +1,7 @@
-//! RFC 6121 §3: presence subscriptions. [`crate::contact::State`] has the state table; this file stores the states and
-//! sends the stanzas. XEP-0379: requests with the token of an invitation are approved at once.
+//! RFC 6121 §3: presence subscriptions.
+//!
+//! [`crate::contact::State`] implements the state machine; this module persists the transitions and sends the resulting
+//! stanzas. Requests that carry a valid invitation token are approved automatically (XEP-0379).
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ use crate::{
     errors,
 };
 
-/// Handles subscription stanzas, and stores requests until they are answered.
+/// Handles subscription stanzas and stores requests until the user responds.
 pub(crate) struct Subscription {
     settings: LiveSettings,
     for_nobody: RequestsForNobody,
@@ -105,8 +107,8 @@ impl Subscriptions for Subscription {
     }
 }
 
-/// Cost of a subscription stanza against the sender's rate limit, in bytes, because it writes rows on both sides. After
-/// the first few hundred, a client can send about 30 per second.
+/// Rate limit cost of a subscription stanza, in bytes, to account for writing to both rosters. After a burst of a few
+/// hundred, a client can send about 30 per second.
 const WRITE_COST: usize = 2048;
 
 impl Subscription {
@@ -116,17 +118,18 @@ impl Subscription {
         let (Some(to), Kind::Presence(kind)) = (&stanza.to, stanza.kind) else {
             return Err(StanzaError::with_text(
                 Condition::BadRequest,
-                "a subscription stanza needs an address",
+                "a subscription stanza must have a recipient",
             ));
         };
         if account.is_anonymous {
-            return Err(StanzaError::with_text(Condition::NotAllowed, "guests have no contacts"));
+            return Err(StanzaError::with_text(Condition::NotAllowed, "guests cannot have contacts"));
         }
         // §3.1.2: subscriptions are between bare JIDs. An account is always subscribed to itself.
         let contact = to.to_bare();
         if contact == account.jid {
             return Ok(());
         }
+
         session.add_cost(WRITE_COST);
         match own_state(account, &contact).shared_contact_rule(&account.share(contact.as_str()), kind) {
             SharedContactRule::Normal => {}
@@ -138,15 +141,17 @@ impl Subscription {
                 return Ok(());
             }
         }
+
         let settings = self.settings.load().roster.clone();
         check_bounds(account, &contact, kind, &settings)?;
         let (change, edit) = change(cx, account, &contact, &settings, None, |state| state.sent(kind)).await?;
-        // Before anything is sent: the contact's server may answer at once, which changes the contact again.
+        // Push before sending anything, because the contact's server may reply immediately and change the item again.
         if kind == PresenceType::Subscribe && change.outcome.state.pending_out {
             edit.confirm(cx, account).await;
         } else {
             edit.push(cx, account).await;
         }
+
         if change.ends_presence() {
             hide(cx, account, &contact).await;
         }
@@ -161,7 +166,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// §8.5.1: an account that does not exist ignores subscription stanzas, and so does a guest.
+    /// Ignores a subscription stanza for a guest or nonexistent account (§8.5.1), apart from enforcing the request
+    /// quota.
     fn received_by_nobody(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
         let (Some(from), Some(to), Kind::Presence(kind)) = (&stanza.from, &stanza.to, stanza.kind) else {
             return Ok(());
@@ -186,6 +192,7 @@ impl Subscription {
         if contact == account.jid {
             return Ok(());
         }
+
         let stanza = stanza.from(contact.clone()).to(account.jid.clone());
         let request = request(&stanza, settings.request_bytes);
         let is_invited = kind == PresenceType::Subscribe && use_invitation(cx, account, &contact, &stanza).await;
@@ -193,12 +200,13 @@ impl Subscription {
         if !is_invited && !has_room() {
             return Err(requests::refuse());
         }
+
         let mut is_refused = false;
         let step = |state: State| {
             if is_invited {
                 return state.received_invited();
             }
-            // Again, under the lock of the roster: many requests may have waited for it.
+            // Check again under the roster lock, since many requests may have been queued on it.
             is_refused = !has_room();
             match is_refused {
                 true => Outcome {
@@ -213,6 +221,7 @@ impl Subscription {
         if is_refused {
             return Err(requests::refuse());
         }
+
         // §3.1.6: clients get the stanza before the push.
         if change.outcome.is_routed {
             deliver(cx, account, kind, &stanza);
@@ -237,25 +246,28 @@ impl Subscription {
     }
 }
 
-/// Uses the invitation whose token a subscription request has. Returns `false` if it has none by this account.
+/// Redeems the invitation token in a subscription request. Returns `false` unless it is a valid token issued by
+/// `account`.
 async fn use_invitation(cx: &Context, account: &Account, contact: &Jid, request: &Stanza) -> bool {
     let token = pre_auth::token(request).and_then(|token| InvitationToken::parse(&token));
-    let Some(token) = token.filter(|_| !own_state(account, contact).from) else {
-        return false;
-    };
+    let Some(token) = token else { return false };
+    if own_state(account, contact).from {
+    return false;
+    }
+
     let used = cx
         .storage()
         .invitations()
         .use_for_contact(&token.hash(), account.id)
         .await;
-    // XEP-0379 §4.1: without a valid token, the user decides.
+    // XEP-0379 §4.1: without a valid token, fall back to manual approval.
     used.unwrap_or_else(|error| {
-        tracing::warn!(target: "subscription", %error, "could not check the token of a subscription request");
+        tracing::warn!(target: "subscription", %error, "failed to verify subscription request token");
         false
     })
 }
 
-/// XEP-0379 §3.5: subscribes to a contact that was invited.
+/// Requests the reciprocal subscription to an invited contact (XEP-0379 §3.5).
 async fn subscribe_back(
     cx: &Context,
     account: &Account,
@@ -274,7 +286,7 @@ async fn subscribe_back(
     Ok(())
 }
 
-/// Gives an account a contact whose presence it sees, and who sees its presence.
+/// Adds `contact` to the account's roster with a subscription of `both`.
 async fn subscribe_both(cx: &Context, account: &Account, contact: &Jid, settings: &RosterSettings) {
     let both = |item: Option<&RosterItem>| {
         let item = item.cloned().unwrap_or_default();
@@ -292,7 +304,7 @@ async fn subscribe_both(cx: &Context, account: &Account, contact: &Jid, settings
             edit.push(cx, account).await;
         }
         Err(error) => {
-            tracing::warn!(target: "subscription", %error, "could not make an invited user and the inviter contacts");
+            tracing::warn!(target: "subscription", %error, "failed to add invited user and inviter as contacts");
         }
     }
 }
@@ -303,12 +315,12 @@ fn own_state(account: &Account, contact: &Jid) -> State {
     })
 }
 
-/// Error for a user who tries to end a subscription that comes from a shared group.
+/// Returns the error for an attempt to cancel a subscription granted by a shared group.
 fn shared_subscription(account: &Account, contact: &Jid) -> StanzaError {
     let share = account.share(contact.as_str());
     let by = share.groups.first().map(|group| format!(" by the group {group}"));
     let text = format!(
-        "this contact is shared with you{}; only an administrator can end the subscription",
+        "this contact is shared with you{}; only an administrator can cancel the subscription",
         by.unwrap_or_default()
     );
     StanzaError::with_text(Condition::NotAllowed, text)
@@ -316,7 +328,7 @@ fn shared_subscription(account: &Account, contact: &Jid) -> StanzaError {
 
 /// A contact's state before and after a stanza.
 struct Change {
-    /// The contact sees the account by a shared group, whatever the state.
+    /// Whether a shared group lets the contact see the account regardless of the subscription state.
     is_shown: bool,
     before: State,
     outcome: Outcome,
@@ -332,7 +344,8 @@ impl Change {
     }
 }
 
-/// Changes the contact's item as `step` says. `request` is stored if it waits for an answer. The caller pushes the edit.
+/// Applies `step` to the contact's item, storing `request` if it is left pending. The caller must push the returned
+/// edit.
 async fn change(
     cx: &Context,
     account: &Account,
@@ -352,7 +365,7 @@ async fn change(
     let edit = push_order::edit(cx, account, contact, roster_quota(settings), decide)
         .await
         .map_err(|error| errors::storage(cx, "changing a subscription", &error, Condition::PolicyViolation))?;
-    let outcome = outcome.expect("the roster asks what to do before it says that it is done");
+    let outcome = outcome.expect("a successful edit should have called `decide`");
     let change = Change {
         is_shown: account.share(contact.as_str()).from,
         before,
@@ -361,8 +374,8 @@ async fn change(
     Ok((change, edit))
 }
 
-/// The edit that gives the item its new state. A stranger's request is an unlisted item (§3.1.3), which is removed with
-/// the request.
+/// Builds the roster edit for a state transition. A stranger's request is stored as an unlisted item (§3.1.3), which is
+/// removed once the request is no longer pending.
 fn edit(item: Option<&RosterItem>, contact: &Jid, before: State, after: State, request: Option<Vec<u8>>) -> RosterEdit {
     if after == before {
         return RosterEdit::Keep;
@@ -400,7 +413,7 @@ fn check_bounds(
     check_roster_limit(account, contact, settings)
 }
 
-/// Limits the unanswered requests of an account, against spam.
+/// Limits an account's pending outbound requests to curb spam.
 fn check_asks(account: &Account, contact: &Jid, settings: &RosterSettings) -> Result<(), StanzaError> {
     let Some(profile) = account.loaded() else { return Ok(()) };
     let contacts = profile.contacts();
@@ -413,11 +426,12 @@ fn check_asks(account: &Account, contact: &Jid, settings: &RosterSettings) -> Re
     }
     Err(StanzaError::with_text(
         Condition::PolicyViolation,
-        format!("{asks} subscription requests wait for an answer; cancel some before making another"),
+        format!("{asks} subscription requests are still pending; cancel some before sending another"),
     ))
 }
 
-/// The request as it is stored (§3.1.3). If it is too large, its contents are left out.
+/// Serializes a subscription request for storage (§3.1.3), dropping its child elements if it exceeds `max_bytes`.
+/// Returns `None` for other stanza types.
 fn request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
     if stanza.kind != Kind::Presence(PresenceType::Subscribe) {
         return None;
@@ -433,14 +447,14 @@ fn request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Sends a request to the account's available sessions, and other subscription stanzas to those that requested the
-/// roster.
+/// Delivers a subscription stanza on all nodes. Requests go to available sessions, and other types to interested
+/// sessions.
 fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {
     deliver_to_local(cx, account, kind, stanza);
     cx.send_to_nodes("subscription", [&account.jid], stanza);
 }
 
-/// Wakes the devices that do not get a request, because they have no available session.
+/// Wakes the devices that would miss a request because they have no available session.
 fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     let mut online = cx.resources(&account.jid);
     online.retain(|entry| entry.priority.is_some());
@@ -457,7 +471,7 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
         _ => push::interested(cx, account).collect(),
     };
     for session in sessions {
-        // A request that finds no room is stored, and the next session gets it.
+        // A request that the inbox cannot admit is still stored, so the next session receives it.
         if cx.admit(&session, stanza).is_continue()
             && cx.queue_watched(&session, Delivery::new(stanza.clone())).is_err()
         {
@@ -466,7 +480,7 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
     }
 }
 
-/// §3.1.3: sends unanswered requests again whenever the account becomes available.
+/// Redelivers pending requests to a session that has become available (§3.1.3).
 fn resend_requests(cx: &Context, session: &Session) {
     let Some(profile) = session.account.loaded() else {
         return;
@@ -482,23 +496,24 @@ fn resend_requests(cx: &Context, session: &Session) {
             Ok(stanza) if cx.blocklist().refuses(&stanza) => {}
             Ok(stanza) => send_to_session(session, stanza),
             Err(error) => {
-                tracing::error!(target: "subscription", ?error, "a stored subscription request is not valid XML");
+                tracing::error!(target: "subscription", ?error, "failed to parse stored subscription request");
             }
         }
     }
 }
 
-/// Ends what an account has with a contact that is removed, as if the contact had ended it. Approvals end, too:
-/// otherwise a new account of the same name would have them.
+/// Cancels the account's subscriptions with a deleted contact, as if the contact had canceled them. Also clears
+/// pre-approvals, which a new account with the same name would otherwise inherit.
 async fn end_with_contact(cx: &Context, account: &Account, contact: &Jid) {
     let edit = push_order::edit(cx, account, contact, usize::MAX, RosterEdit::end_contact);
     let edit = match edit.await {
         Ok(edit) => edit,
         Err(error) => {
-            tracing::warn!(target: "subscription", %error, "could not end the subscriptions of a removed contact");
+            tracing::warn!(target: "subscription", %error, "failed to cancel subscriptions with removed contact");
             return;
         }
     };
+
     let before = edit.before();
     let is_blocked = account
         .loaded()
@@ -514,7 +529,7 @@ async fn end_with_contact(cx: &Context, account: &Account, contact: &Jid) {
     edit.push(cx, account).await;
 }
 
-/// Ends all subscriptions of an account that is removed (XEP-0077 §3.2).
+/// Cancels all subscriptions of an account that is being deleted (XEP-0077 §3.2).
 async fn end_all_subscriptions(cx: &Context, account: &Account) {
     let Ok(profile) = account.profile(cx.storage()).await else {
         return;
@@ -525,10 +540,11 @@ async fn end_all_subscriptions(cx: &Context, account: &Account) {
         .map(|(jid, item)| (jid.clone(), State::of(Some(item.as_ref()))))
         .collect();
     for (contact, state) in contacts {
-        // Revokes the contact's access first: it gets unavailable presence now, and none when the sessions end.
+        // Revoke the contact's access first, so that it receives unavailable presence now and not again when the
+        // sessions end.
         let removed = account.edit_contact(cx.storage(), &contact, usize::MAX, |_| RosterEdit::Remove);
         if let Err(error) = removed.await {
-            tracing::warn!(target: "subscription", %error, "could not remove a contact of a removed account");
+            tracing::warn!(target: "subscription", %error, "failed to remove contact from deleted account");
         }
         end_subscriptions(cx, account, &contact, state).await;
     }

@@ -6,7 +6,7 @@ use storage::{Clock, SystemClock};
 
 use crate::errors;
 
-/// Answers with the server's time, in UTC.
+/// Reports the server's current time in UTC.
 pub(crate) struct Time;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! XEP-0054: vcard-temp. vCards are stored as XML and not parsed.
+//! XEP-0054: vcard-temp. vCards are stored as opaque XML.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async
 
 use crate::{LiveSettings, contact::audience::may_read_vcard, errors};
 
-/// Stores vCards, and returns them to those who may see them.
+/// Stores vCards and serves them to authorized readers.
 pub(crate) struct Vcard {
     settings: LiveSettings,
-    /// The same data in nodes.
+    /// Used to keep the corresponding PEP nodes in sync.
     pubsub: Arc<Pubsub>,
 }
 
@@ -62,6 +62,7 @@ async fn own(feature: &Vcard, request: &Request) -> Answer {
         let card = stored(request, account).await?;
         return Ok(Some(card.unwrap_or_else(|| Element::new("vCard", ns::VCARD))));
     }
+
     let max_bytes = feature.settings.load().vcard.max_bytes;
     let cx = &request.cx;
     let xml = request.payload.to_xml();
@@ -74,13 +75,15 @@ async fn own(feature: &Vcard, request: &Request) -> Answer {
         .set(account.id, xml.as_bytes(), max_bytes)
         .await
         .map_err(|error| errors::storage(cx, "storing a vCard", &error, Condition::NotAcceptable))?;
+
     let names = names_in_vcard(&request.payload);
     let stored = cx.storage().vcards().set_names(account.id, &names).await;
     stored.map_err(|error| cx.unavailable("storing the names in a vCard", &error))?;
     Ok(None)
 }
 
-/// XEP-0054 §3.3: the error is the same if the account does not exist, has no vCard, or hides it from the sender.
+/// Returns another user's vCard. The error is the same whether the account does not exist, has no vCard or hides it
+/// from the sender (XEP-0054 §3.3).
 async fn of_others(feature: &Vcard, request: &Request) -> Answer {
     let Some(account) = &request.account else {
         return Err(errors::hidden_account(request));

@@ -1,4 +1,4 @@
-//! XEP-0092 (Software Version) and XEP-0232 (Software Information): on request, and in the server's disco#info.
+//! XEP-0092: Software Version, and XEP-0232: Software Information, which adds the same data to the host's disco#info.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use router::{Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, errors, host_info::SOFTWARE};
 
-/// Tells the name of the software, and its version if the operator allows it.
+/// Reports the software's name and, unless an administrator has hidden it, its version.
 pub(crate) struct Version {
     settings: LiveSettings,
 }
@@ -22,7 +22,7 @@ impl Version {
         })
     }
 
-    /// The version, unless it is hidden.
+    /// Returns the version, or `None` if it is hidden.
     fn shown(&self) -> Option<&'static str> {
         let is_shown = self.settings.load().version.is_shown;
         is_shown.then_some(env!("CARGO_PKG_VERSION"))

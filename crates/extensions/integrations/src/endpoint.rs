@@ -1,4 +1,4 @@
-//! Signed requests, by the scheme of Standard Webhooks.
+//! Request signing according to the Standard Webhooks specification.
 
 use std::time::Duration;
 
@@ -13,32 +13,32 @@ use jiff::Timestamp;
 use storage::IntegrationKind;
 use transport::http_client::Client;
 
-/// An address that gets signed requests.
+/// A URL that receives signed requests.
 pub(crate) struct Endpoint {
     pub(crate) url: String,
-    /// The key, or the reason why this server cannot send requests.
+    /// The signing key, or the reason this node cannot send requests.
     pub(crate) key: Result<hmac::Key, Text>,
     pub(crate) client: Client,
 }
 
-/// Creates a key for signatures. Returns its bytes, and its form for the receiver.
+/// Generates a signing key. Returns the raw bytes and the `whsec_` string to give to the receiver.
 #[must_use]
 pub fn new_secret() -> ([u8; 32], String) {
     let key = base::random::bytes();
     (key, format!("whsec_{}", BASE64.encode(&key)))
 }
 
-/// The context for which the key of an integration is encrypted.
+/// Returns the encryption context used to seal an integration's signing key.
 #[must_use]
 pub fn sealing_context(kind: IntegrationKind, name: &str) -> String {
     format!("{} {name}", kind.word())
 }
 
 impl Endpoint {
-    /// Builds a request. `id` is the same in each attempt to send this body.
+    /// Builds a signed request. `id` must stay the same across retries of the same body.
     pub(crate) fn request(&self, id: &str, body: String) -> Result<Request<String>, Text> {
         let key = self.key.as_ref().map_err(Text::clone)?;
-        // The receiver compares it with its own clock.
+        // The receiver checks the timestamp against its own clock.
         let time = Timestamp::now().as_second();
         let request = Request::post(&self.url)
             .header(CONTENT_TYPE, "application/json")
@@ -57,7 +57,7 @@ fn signature(key: &hmac::Key, id: &str, time: i64, body: &str) -> String {
     format!("v1,{}", BASE64.encode(signed.sign().as_ref()))
 }
 
-/// The failure for a status that is no success.
+/// Formats the error message for a non-2xx response.
 pub(crate) fn wrong_status(status: hyper::StatusCode) -> Text {
     match status.is_redirection() {
         true => text!("HTTP status {status}; redirects are not followed"),
@@ -65,7 +65,7 @@ pub(crate) fn wrong_status(status: hyper::StatusCode) -> Text {
     }
 }
 
-/// The delay that a response asks for (RFC 9110 §10.2.3), if it is in seconds.
+/// Parses the `Retry-After` header (RFC 9110 §10.2.3). Only the delay-seconds form is supported.
 pub(crate) fn retry_after(headers: &hyper::HeaderMap) -> Option<Duration> {
     let secs = headers.get(hyper::header::RETRY_AFTER)?.to_str().ok()?;
     secs.parse().ok().map(Duration::from_secs)

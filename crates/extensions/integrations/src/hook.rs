@@ -1,4 +1,4 @@
-//! Asks a program before a decision.
+//! Policy hooks: HTTP callbacks that let an external service allow or reject an action.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -22,58 +22,59 @@ use crate::{
     settings::REFUSAL_BYTES_MAX,
 };
 
-/// Open questions to the hook of an owner, and to that of a host's administrator. One sender gets a quarter.
+/// Maximum number of in-flight requests to a hook configured by an owner. Each sender may use a quarter.
 const OPEN_MAX: usize = 512;
+/// The corresponding limit for a hook configured by a host administrator.
 const OPEN_OF_HOST_MAX: usize = 64;
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 
 pub(crate) const QUESTIONS: Limit = Limit {
     name: "hook_questions",
-    subject: "Open questions to one hook; that of a host's administrator has an eighth",
+    subject: "In-flight requests per hook; a host administrator's hook gets one eighth",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(OPEN_MAX)),
+        ("node", Bound::Fixed(OPEN_MAX)),
         ("account or remote domain", Bound::Fixed(OPEN_MAX / 4)),
     ],
-    excess: "A sender above its share is refused. Other questions wait, as part of their time for the answer.",
+    excess: "A sender over its quota is rejected. Other requests are queued, which counts toward their timeout.",
 };
 
-/// The question to a hook. Fields that an action does not have are left out.
+/// The request sent to a policy hook. Fields that do not apply to the action are omitted.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HookQuestion {
-    /// The action.
+    /// The action being attempted.
     #[serde(rename = "type")]
     pub action: Action,
-    /// JID of the user who acts. For a registration, that of the new account.
+    /// JID of the acting user, or of the new account for a registration.
     pub from: String,
-    /// JID of the recipient, or of the room. That of a room to enter has the nickname as its resource.
+    /// JID of the recipient or room. When joining a room, the resource is the nickname.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// IP address of the user's client, if it is connected to this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub ip: Option<IpAddr>,
-    /// Name of the client's software, if that is known.
+    /// Name of the client software, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub software: Option<String>,
-    /// Where a login takes place: `xmpp`, `portal`, `console` or `api`.
+    /// Entry point of a login: `xmpp`, `portal`, `console` or `api`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entry_point: Option<&'static str>,
     /// SASL mechanism of an XMPP login.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mechanism: Option<&'static str>,
-    /// The file of an upload.
+    /// The file being uploaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<HookFile>,
-    /// The contents of a message.
+    /// The message content.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<Content>,
 }
 
-/// A file that a user wants to upload, as the client describes it.
+/// A file that a user wants to upload, as described by the client.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HookFile {
-    /// Name.
+    /// File name.
     pub name: String,
     /// Media type.
     pub media_type: String,
@@ -81,29 +82,29 @@ pub struct HookFile {
     pub bytes: u64,
 }
 
-/// The answer of a hook. The status 204 without a body allows, too.
+/// A policy hook's response. An empty response with status 204 also allows the action.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct HookAnswer {
-    /// The decision.
+    /// Whether to allow the action.
     pub decision: Decision,
-    /// With `refuse`: an explanation for the user, of up to 1000 bytes.
+    /// With `refuse`: an explanation shown to the user, up to 1000 bytes.
     pub text: Option<String>,
-    /// With `allow`: another body for the message.
+    /// With `allow`: a replacement message body.
     pub body: Option<String>,
 }
 
-/// Yes or no.
+/// Whether an action is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = HookDecision)]
 pub enum Decision {
-    /// The action happens.
+    /// Allow the action.
     Allow,
-    /// The user gets an error.
+    /// Reject the action with an error.
     Refuse,
 }
 
-/// A hook that is asked.
+/// An active policy hook.
 pub(crate) struct Hook {
     name: String,
     endpoint: Endpoint,
@@ -131,17 +132,18 @@ impl Hook {
         }
     }
 
-    /// Asks the hook for the sender `origin`. Returns the new body of the message, if there is one.
+    /// Calls the hook, charging the request to the sender `origin`. Returns the replacement message body, if any.
     pub(crate) async fn ask(&self, question: &HookQuestion, origin: &str) -> Result<Option<String>, Refusal> {
         let permit = match self.open.try_take(origin.to_owned(), 1) {
-            // With the decision on failure, a flood would get past the hook.
+            // Falling back to `on_failure` here would let a sender bypass the hook by flooding it.
             Err(Full::Share) => {
                 return Err(try_later(
-                    "too many of your requests wait for a decision; try again later",
+                    "too many of your requests are waiting to be checked; try again later",
                 ));
             }
             permit => permit.ok(),
         };
+
         self.counts.add_hit();
         let answer = timeout(self.timeout, async {
             let _permit = match permit {
@@ -176,7 +178,7 @@ impl Hook {
         self.counts.add_failure(Timestamp::now(), why);
         match self.on_failure {
             Decision::Allow => Ok(None),
-            Decision::Refuse => Err(try_later("this cannot be checked at the moment; try again later")),
+            Decision::Refuse => Err(try_later("your request cannot be checked right now; try again later")),
         }
     }
 }
@@ -188,7 +190,8 @@ fn try_later(text: &str) -> Refusal {
     }
 }
 
-/// The error never repeats the response: an administrator must not read other people's pages this way.
+/// Parses a hook's response. Errors never echo the body, so that administrators cannot use a hook to read third-party
+/// pages.
 fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let body = match status {
         StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,
@@ -202,7 +205,7 @@ fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let mut answer = answer
         .flatten()
         .ok_or(text!("the response is not a JSON object with a valid decision"))?;
-    // A refusal holds whatever its text is.
+    // Sanitize the text instead of failing, so that the rejection still takes effect.
     if let Some(text) = &mut answer.text {
         text.retain(is_character);
         text.truncate(text.floor_char_boundary(REFUSAL_BYTES_MAX));

@@ -1,21 +1,15 @@
-//! Other programs listen and decide: webhooks and feeds get events, hooks are asked before a decision, and rules make the
-//! same decisions without a program.
+//! Integrations with external applications.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | what administrators set, and its checks | `settings` |
-//! | reading all of that from the database; counts of hits | `loaded` |
-//! | the one node that numbers events; reading them | `stream` |
-//! | sending events to an address | `webhook` |
-//! | events about sessions and servers | `sessions` |
-//! | signed requests (Standard Webhooks) | `endpoint` |
-//! | stanzas and logins as cases to decide; the effects of rules | `policy` |
-//! | finding the rules and hooks that match; words and links | `table`, `words`, `links` |
-//! | the texts in a stanza, and their change | `texts` |
-//! | asking a hook | `hook` |
-//! | subscribers that are late, and hooks that fail | `warnings` |
+//! Webhooks and feeds deliver events. Policy hooks let an external service allow or reject an action, and rules make
+//! the same decisions locally.
 //!
-//! This crate knows no roles and no REST API: `ops` has those. With nothing set, a stanza costs it one atomic read.
+//! - Configuration: `settings` defines and validates it, and `loaded` keeps it in sync with the database.
+//! - Events: `stream` sequences and reads them, `webhook` delivers them, and `sessions` emits session and node events.
+//! - Policy: `policy` evaluates stanzas and logins, matching them with `table`, `words` and `links`. `hook` calls
+//!   policy hooks.
+//! - `endpoint` signs requests (Standard Webhooks), and `warnings` reports lagging subscribers and failing hooks.
+//!
+//! Roles and the REST API live in `ops`. With no integrations configured, the overhead is one atomic load per stanza.
 
 mod endpoint;
 mod hook;
@@ -56,9 +50,9 @@ pub use settings::*;
 pub use stream::{EventLine, EventNode, EventPage};
 pub use warnings::Warning;
 
-/// Time for which an idempotency key is remembered.
+/// How long idempotency keys are retained.
 const KEYS_KEPT: Duration = Duration::from_hours(24);
-/// Requests that wait for events on one server, and those of one feed.
+/// Maximum number of concurrent feed requests per node.
 const READERS_MAX: usize = 200;
 const READERS_OF_FEED_MAX: usize = 10;
 const MESSAGE_RATE: Rate = Rate::per_second(200, 2000);
@@ -66,43 +60,42 @@ const POST_RATE: Rate = Rate::per_second(2, 100);
 
 const READERS: Limit = Limit {
     name: "feed_readers",
-    subject: "Requests that read events at the same time",
+    subject: "Concurrent event feed requests",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(READERS_MAX)),
+        ("node", Bound::Fixed(READERS_MAX)),
         ("feed", Bound::Fixed(READERS_OF_FEED_MAX)),
     ],
-    excess: "The request gets the status 429.",
+    excess: "The request fails with status 429.",
 };
 
 const MESSAGES: Limit = Limit {
     name: "program_messages",
-    subject: "Messages that programs send over HTTP",
+    subject: "Messages sent by API clients over HTTP",
     unit: Unit::Count,
     bounds: &[
         ("token", Bound::Rate(MESSAGE_RATE)),
-        ("webhook of a room", Bound::Rate(POST_RATE)),
+        ("room webhook", Bound::Rate(POST_RATE)),
     ],
-    excess: "The request gets the status 429.",
+    excess: "The request fails with status 429.",
 };
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&Limit] = &[&STORED, &READERS, &hook::QUESTIONS, &MESSAGES];
 
-/// All webhooks, feeds, hooks and rules, as this server applies them. It is a [feature](router::Feature) of the router.
+/// The router [feature](router::Feature) that runs all webhooks, feeds, hooks and rules on this node.
 pub struct Integrations {
     storage: Storage,
     sealing: Sealing,
     tls: TlsSource,
     settings: Live<Settings>,
-    /// Name of this server.
     server: String,
     loaded: ArcSwap<Loaded>,
-    /// Whether there is a rule or a hook.
+    /// Whether any rule or hook is active.
     has_policy: AtomicBool,
-    /// Allows one load at a time.
+    /// Serializes loads.
     loading: tokio::sync::Mutex<()>,
-    /// Notified when `loaded` has changed.
+    /// Notified whenever `loaded` changes.
     changes: watch::Sender<()>,
     counts: CountTable,
     readers: Budget<String>,
@@ -111,7 +104,7 @@ pub struct Integrations {
 }
 
 impl Integrations {
-    /// Creates them for the server with this name. None applies before [`Self::load`].
+    /// Creates an empty instance for the named node. No integration takes effect until [`Self::load`] is called.
     #[must_use]
     pub fn new(
         storage: Storage,
@@ -137,26 +130,26 @@ impl Integrations {
         })
     }
 
-    /// The permit to read a feed. `None` if there are too many readers.
+    /// Acquires a permit to read a feed, or returns `None` if there are too many readers.
     #[must_use]
     pub fn admit_reader(&self, feed: &str) -> Option<Permit<String>> {
         self.readers.try_take(feed.to_owned(), 1).ok()
     }
 
-    /// Counts a message of the program with this token. Returns whether it may be sent.
+    /// Charges a message against an API token's rate limit. Returns whether it may be sent.
     #[must_use]
     pub fn admit_message(&self, token: &str) -> bool {
         self.messages.try_spend(token, MESSAGE_RATE, Instant::now(), 1).is_ok()
     }
 
-    /// Counts a message of a room's webhook. Returns whether it may be sent.
+    /// Charges a message against a room webhook's rate limit. Returns whether it may be sent.
     #[must_use]
     pub fn admit_post(&self, room: &str, webhook: &str) -> bool {
         let key = format!("{room}/{webhook}");
         self.messages.try_spend(&key, POST_RATE, Instant::now(), 1).is_ok()
     }
 
-    /// The job that deletes old events and idempotency keys.
+    /// Returns the scheduled job that deletes old events and idempotency keys.
     #[must_use]
     pub fn job(self: &Arc<Self>) -> Job {
         Job::new(
@@ -166,7 +159,7 @@ impl Integrations {
             |this| async move {
                 let (storage, settings) = (&this.storage, this.settings.load_full());
                 let events = storage.events();
-                // Nobody numbers the events that the last subscriber has left.
+                // The sequencer stops when the last subscriber is removed, so number any leftover events here.
                 if this.loaded.load().subscribers == 0
                     && let Some(newest) = events.newest_unnumbered().await?
                 {

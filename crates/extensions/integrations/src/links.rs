@@ -1,11 +1,12 @@
-//! Finds links in a text.
+//! Link detection in message text.
 
 use std::ops::Range;
 
 use linkify::{Link, LinkFinder, LinkKind};
 use url::Url;
 
-/// Bytes and domain of each link. Without a scheme it needs `www.` or a path: the name of a file is no link.
+/// Returns the byte range and domain of each link. A link without a scheme must have a `www.` prefix or a path, so that
+/// file names do not match.
 pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
     if !text.contains('/') && !text.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"www.")) {
         return Vec::new();
@@ -22,7 +23,8 @@ pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
         .collect()
 }
 
-/// All that follows `://`. Clients and browsers accept more there than the standard does.
+/// Finds links with a scheme. Anything after `://` counts, because clients and browsers are more lenient than the
+/// standard.
 fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
     text.match_indices("://").filter_map(|(at, separator)| {
         let (before, after) = (&text[..at], &text[at + separator.len()..]);
@@ -33,13 +35,14 @@ fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
     })
 }
 
-/// The domain as a browser reads it, also if a user name looks like one. Empty if there is none.
+/// Extracts the domain as a browser would, ignoring userinfo that looks like one. Returns an empty string if there is
+/// no domain.
 fn domain_of(without_scheme: &str) -> String {
     let url = Url::parse(&format!("https://{without_scheme}")).ok();
     url.as_ref().and_then(Url::host_str).unwrap_or_default().to_owned()
 }
 
-/// Whether a domain is one of these, or below one.
+/// Returns whether `domain` or one of its parent domains is in `allowed`.
 pub(crate) fn is_allowed(domain: &str, allowed: &[String]) -> bool {
     let is_below = |allowed: &String| {
         domain

@@ -1,4 +1,4 @@
-//! Reads all integrations from the database, follows their changes, and stores their counts.
+//! Loads integrations from the database, reloads them when they change, and persists their counters.
 
 use std::{
     collections::hash_map::Entry,
@@ -28,26 +28,26 @@ use crate::{
     webhook::Webhook,
 };
 
-/// Interval for storing counts, and for another attempt to load.
+/// Interval for flushing counters and retrying a failed load.
 const TICK: Duration = Duration::from_secs(1);
 
-/// All integrations at one moment.
+/// A snapshot of all integrations.
 #[derive(Default)]
 pub(crate) struct Loaded {
-    /// The versions that it was made from. With the members, they tell whether anything has changed.
+    /// Versions of the stored integrations, used together with `members` to detect changes.
     versions: Vec<i64>,
     members: Members,
-    /// Whether this server cannot decrypt a key yet.
+    /// Whether there is a signing key that this node cannot decrypt yet.
     lacks_key: bool,
     /// Number of webhooks and feeds.
     pub(crate) subscribers: usize,
-    /// Those that are not paused.
+    /// Webhooks that are not paused.
     pub(crate) webhooks: Vec<Arc<Webhook>>,
     pub(crate) rules: Lists<Rule>,
     pub(crate) hooks: Lists<Hook>,
 }
 
-/// Hits and failures on this server that are not stored yet.
+/// Hits and failures on this node that have not been written to the database yet.
 #[derive(Default)]
 pub(crate) struct Counts {
     hits: AtomicU32,
@@ -55,7 +55,7 @@ pub(crate) struct Counts {
     last_failure: Mutex<Option<(Timestamp, Text)>>,
 }
 
-/// The counts of all rules and hooks. They outlast a load.
+/// Counters for all rules and hooks, preserved across reloads.
 pub(crate) type CountTable = Mutex<HashMap<(IntegrationKind, String), Arc<Counts>>>;
 
 impl Counts {
@@ -70,10 +70,10 @@ impl Counts {
 }
 
 impl Integrations {
-    /// Reads all integrations, and applies them on this server.
+    /// Loads all integrations and activates them on this node.
     ///
     /// # Errors
-    /// If the database does not answer. The former ones stay.
+    /// Fails if the database is unavailable, leaving the previous configuration in effect.
     #[crate::boxed]
     pub async fn load(&self) -> Result<(), StorageError> {
         let _one_at_a_time = self.loading.lock().await;
@@ -82,6 +82,7 @@ impl Integrations {
         let (mut hooks, mut rules) = (parse::<HookSettings>(&stored), parse::<RuleSettings>(&stored));
         hooks.retain(|(_, hook)| !hook.paused);
         rules.sort_by_key(|(_, rule)| rule.order);
+
         let conditions = hooks
             .iter()
             .map(|(_, it)| &it.conditions)
@@ -93,6 +94,7 @@ impl Integrations {
         if versions == before.versions && members == before.members && !before.lacks_key {
             return Ok(());
         }
+
         let subscriptions = webhooks.iter().map(|(stored, it)| (stored, &it.events));
         let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, it)| (stored, it)));
         let filters: Vec<_> = subscriptions.map(|(stored, it)| it.filter(stored)).collect();
@@ -109,6 +111,7 @@ impl Integrations {
                 .webhooks
                 .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
         }
+
         let mut asked = Vec::new();
         for (stored, settings) in hooks {
             let endpoint = self.endpoint(stored, &settings.url).await;
@@ -129,6 +132,7 @@ impl Integrations {
             (stored, rule, settings.conditions)
         });
         (loaded.rules, loaded.hooks) = (lists(rules.collect(), &members), lists(asked, &members));
+
         self.loaded.store(Arc::new(Loaded { members, ..loaded }));
         self.has_policy.store(has_policy, Ordering::Release);
         self.changes.send_replace(());
@@ -157,7 +161,7 @@ impl Integrations {
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Endpoint {
             url: url.to_owned(),
-            // Without a key nothing is sent: a webhook's events wait, and a hook decides as on any failure.
+            // Without a key nothing is sent: a webhook's events stay queued, and a hook falls back to `on_failure`.
             key: if stored.is_disabled {
                 Err(text!("disabled because its creator's access has ended"))
             } else {
@@ -180,7 +184,7 @@ impl Integrations {
         counts.entry((stored.kind, stored.name.clone())).or_default().clone()
     }
 
-    /// Applies the changes of all servers, and stores counts, until `stop`.
+    /// Applies changes made on any node and periodically flushes counters until `stop` is canceled.
     #[crate::boxed]
     pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
         let following = async {
@@ -207,7 +211,8 @@ impl Integrations {
         let _ = timeout(TICK, self.store_counts()).await;
     }
 
-    /// Adds the counts of this server to those in the database. While that is away, they stay here.
+    /// Adds this node's counters to the totals in the database. They are kept in memory while the database is
+    /// unavailable.
     #[crate::boxed]
     pub async fn store_counts(&self) {
         let all: Vec<_> = {
@@ -223,7 +228,7 @@ impl Integrations {
             if hits == 0 && failures == 0 {
                 continue;
             }
-            let last_failure = counts.last_failure.lock().clone().filter(|_| failures > 0);
+            let last_failure = if failures > 0 { counts.last_failure.lock().clone() } else { None };
             let last_failure = last_failure.map(|(at, why)| (at, self.stored_failure(why)));
             let stored = self
                 .storage
@@ -239,25 +244,25 @@ impl Integrations {
     }
 }
 
-/// The integrations of one kind, with their settings.
+/// Returns the integrations of one kind with their parsed settings.
 fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
     let of_kind = stored.iter().filter(|it| it.kind == S::KIND);
     let parsed = of_kind.filter_map(|it| match serde_json::from_str(&it.settings) {
         Ok(settings) => Some((it, settings)),
         Err(error) => {
             let (kind, name) = (S::KIND.word(), &it.name);
-            tracing::error!(target: "events", kind, name, %error, "this server cannot apply an integration; update it");
+            tracing::error!(target: "events", kind, name, %error, "failed to load integration; upgrade this node");
             None
         }
     });
     parsed.collect()
 }
 
-/// Divides rules or hooks by who has set them.
+/// Groups rules or hooks into one table for owners and one for each host's administrators.
 fn lists<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Lists<T> {
     let (mut of_owners, mut of_hosts) = (Vec::new(), HashMap::<String, Vec<_>>::default());
     for (stored, entry, conditions) in entries {
-        let host = stored.host.clone().filter(|_| !stored.is_of_owner);
+        let host = if stored.is_of_owner { None } else { stored.host.clone() };
         let list = host.map_or(&mut of_owners, |host| of_hosts.entry(host).or_default());
         list.push((entry, stored.host.clone(), conditions));
     }

@@ -1,5 +1,7 @@
-//! Decisions. Rules come before hooks. Those of owners come before those of a host's administrators, and each of these
-//! lists can refuse.
+//! Policy evaluation.
+//!
+//! Rules run before hooks. Within each, the owners' table runs before the host administrators' tables, and any table
+//! can reject the action.
 
 use std::{
     borrow::Cow,
@@ -26,22 +28,23 @@ use crate::{
     words,
 };
 
-/// All rules, or all hooks.
+/// All rules or all hooks, grouped by who configured them.
 pub(crate) struct Lists<T> {
     pub(crate) of_owners: Table<T>,
-    /// Those that the administrators of a host have set.
+    /// Entries configured by host administrators.
     pub(crate) of_hosts: HashMap<String, Table<T>>,
 }
 
-/// A rule that is applied.
+/// An active rule.
 pub(crate) struct Rule {
-    /// `None` if it only counts.
+    /// `None` if the rule only counts hits.
     pub(crate) effect: Option<Effect>,
+    /// Explanation shown to a rejected user.
     pub(crate) text: String,
     pub(crate) counts: Arc<Counts>,
 }
 
-/// The rules of one list that mask something.
+/// The masking rules that matched, grouped by table.
 type Masks<'a> = Vec<(&'a Table<Rule>, Set)>;
 
 impl<T> Default for Lists<T> {
@@ -56,6 +59,7 @@ impl<T> Lists<T> {
         self.of_owners.has(action) || !self.of_hosts.is_empty()
     }
 
+    /// Returns the tables that apply to `case`, in evaluation order.
     fn of(&self, case: &Case<'_>) -> impl Iterator<Item = &Table<T>> + use<'_, T> {
         let other = case.to.map(|to| to.host).filter(|host| *host != case.from.host);
         let of_hosts = [Some(case.from.host), other].map(|host| self.of_hosts.get(host?));
@@ -64,7 +68,8 @@ impl<T> Lists<T> {
 }
 
 impl Lists<Rule> {
-    /// Applies the rules. `is_counted` is false for what nobody has written, such as a typing notification.
+    /// Applies the rules. `is_counted` returns `false` for automatic stanzas such as chat states, which do not count as
+    /// hits.
     fn apply<'t>(
         &self,
         case: &Case<'_>,
@@ -101,8 +106,10 @@ impl Lists<Hook> {
         hooks.map(|(_, hook)| hook).collect()
     }
 
-    /// The questions about a stanza, in order. A hook that matches a final recipient is asked about that user instead of
-    /// the room, so that it sees each delivery once.
+    /// Returns the hook calls to make for a stanza, in order.
+    ///
+    /// A hook that matches a final recipient is called for that user instead of the room, so it sees each delivery
+    /// once.
     fn questions<'c>(
         &self,
         addressed: Case<'c>,
@@ -125,16 +132,16 @@ impl Lists<Hook> {
 }
 
 impl Integrations {
-    /// The case of a stanza, if `lists` may have something for it.
+    /// Builds the case for a stanza, or returns `None` if no entry can apply to it.
     fn case_of<'a, T>(lists: &Lists<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
         let (from, to) = view.author().zip(view.recipient())?;
         let action = action_of(router, view, to).filter(|action| lists.may_have(*action))?;
-        // Notes to oneself are private, and the copies of a multicast are decided one by one.
+        // Notes to self are private, and multicast copies are evaluated individually.
         let is_to_other = from.bare_str() != to.bare_str() && !is_host(router, to);
         is_to_other.then(|| case_between(router, action, from, to))
     }
 
-    /// Decides about a case without a stanza, whose only text is `name`.
+    /// Evaluates a case that has no stanza. Word conditions are matched against `name`.
     async fn decide(
         &self,
         case: Case<'_>,
@@ -184,10 +191,10 @@ impl Policy for Integrations {
         let hooks = &self.loaded.load().hooks;
         let stanza = view.stanza();
         let Some(case) = Self::case_of(hooks, router, view) else {
-            // The copies of a multicast may have hooks.
+            // Hooks may match the individual copies of a multicast.
             return stanza.has("addresses", ns::ADDRESSES) && view.recipient().is_some_and(|to| is_host(router, to));
         };
-        // The final recipient behind a room is not known yet. Only owners have hooks for messages.
+        // The final recipient of a message relayed by a room is not known yet. Only owners can configure message hooks.
         let may_match_later = case.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
             && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
@@ -297,7 +304,7 @@ impl Screening for Integrations {
             entry_point: Some(attempt.entry_point),
             ..question(&case)
         };
-        // Anybody can invent the name of a guest.
+        // Anyone can obtain a fresh guest JID, so guests are keyed by network instead.
         let origin = match attempt.mechanism {
             Some("ANONYMOUS") => transport::client_network(attempt.address).to_string(),
             _ => attempt.jid.to_string(),
@@ -319,7 +326,7 @@ impl Screening for Integrations {
     }
 }
 
-/// Applies the rules to a login, and returns the hooks that must approve it as well.
+/// Applies the rules to a login and returns the hooks that must also approve it.
 fn login_hooks<'a>(
     rules: &Lists<Rule>,
     hooks: &'a Lists<Hook>,
@@ -327,11 +334,11 @@ fn login_hooks<'a>(
     attempt: &LoginAttempt<'_>,
 ) -> Result<Vec<&'a Hook>, Refusal> {
     let name = [attempt.jid.local().unwrap_or_default().to_owned()];
-    // The owners' list comes first.
+    // Administrative logins are subject only to the owners' table, which comes first.
     let lists = if attempt.is_administration { 1 } else { usize::MAX };
     for table in rules.of(case).take(lists) {
         for (_, rule) in table.matching(case, || name.as_slice()) {
-            // A request with a cookie or token is a hit only if it is refused.
+            // Requests authenticated by cookie or token count as hits only when rejected.
             if attempt.calls_hooks || matches!(rule.effect, Some(Effect::Refuse)) {
                 rule.counts.add_hit();
             }
@@ -367,7 +374,7 @@ fn case_of_client(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
 
 fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action> {
     let stanza = view.stanza();
-    // A call or the offer of a file needs no message before it.
+    // Calls and file offers can arrive without a preceding message, so treat them as messages.
     let is_offer = |payload: &Child| match payload.name() {
         "jingle" => payload
             .attr("action")
@@ -389,8 +396,8 @@ fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action>
     }
 }
 
-/// Whether somebody has caused a stanza on purpose. Chat states, receipts and errors without text do not count as hits of a
-/// rule, and no hook is asked about them.
+/// Returns whether a user sent the stanza deliberately. Chat states, receipts and errors without text neither count as
+/// rule hits nor trigger hooks.
 fn is_written(view: &StanzaView<'_>) -> bool {
     !matches!(view.stanza().kind, Kind::Message(_)) || view.counts_for(ContentBarrier::Policy)
 }
@@ -414,7 +421,7 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
     }
 }
 
-/// The party that has a share of a hook. The users of a gateway have one each.
+/// Returns the key for a sender's hook quota. Each user of a gateway gets a separate quota.
 fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
     match router.trust_policy().trust_of_server(sender) {
         Trust::Trusted => sender.bare_str(),
@@ -422,7 +429,7 @@ fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
     }
 }
 
-/// The texts in which words and links are looked for.
+/// Returns the strings to search for words and links.
 fn texts_of<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [String]> {
     match action {
         Action::Upload => Vec::from_iter(file_of(view.stanza()).map(|file| file.name)).into(),
@@ -445,10 +452,10 @@ fn question(case: &Case<'_>) -> HookQuestion {
     HookQuestion {
         action: case.action,
         from: case.from.jid.to_string(),
-        to: case
-            .to
-            .filter(|_| case.action != Action::Upload)
-            .map(|to| to.jid.to_string()),
+        to: match case.to {
+            Some(to) if case.action != Action::Upload => Some(to.jid.to_string()),
+            _ => None,
+        },
         ip: case.ip,
         software: None,
         mechanism: None,
@@ -458,8 +465,8 @@ fn question(case: &Case<'_>) -> HookQuestion {
     }
 }
 
-/// A text with an asterisk for each character that these rules mask, so that references to its parts stay right
-/// (XEP-0426). `None` if there is none.
+/// Replaces each character matched by `rules` with an asterisk, preserving character offsets (XEP-0426). Returns `None`
+/// if nothing matched.
 fn masked(text: &str, table: &Table<Rule>, rules: Set) -> Option<String> {
     let mut is_masked = vec![false; text.len()];
     table.find_in(text, rules, |_, bytes| is_masked[bytes].fill(true));
@@ -470,11 +477,11 @@ fn masked(text: &str, table: &Table<Rule>, rules: Set) -> Option<String> {
         .then(|| text.char_indices().map(shown).collect())
 }
 
-/// A refusal with the text of an administrator or of a program. It may be empty.
+/// Builds a rejection with the explanation from a rule or hook, or a generic one if `text` is empty.
 pub(crate) fn refusal(text: &str) -> Refusal {
     base::metrics::POLICY_REFUSALS.increment();
     let text = if text.is_empty() {
-        "the rules of this server do not allow this"
+        "this server's rules do not allow this"
     } else {
         text
     };

@@ -1,5 +1,6 @@
-//! Events about sessions and servers. They have no commit of their own to share, so they go to the database with the next
-//! messages.
+//! Session and cluster membership events.
+//!
+//! These events have no transaction to piggyback on, so they are written with the next batch of messages.
 
 use std::sync::Arc;
 
@@ -30,8 +31,10 @@ impl Feature for Integrations {
     }
 
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
-        let is_due = cx.is_first_node() && self.storage.events().are_wanted(EventType::SessionEnded);
-        for entry in lost.iter().filter(|_| is_due) {
+        if !cx.is_first_node() || !self.storage.events().are_wanted(EventType::SessionEnded) {
+            return;
+        }
+        for entry in lost {
             let data = SessionData {
                 jid: entry.jid.to_string(),
                 ip: None,
@@ -60,12 +63,12 @@ impl Integrations {
         }
     }
 
-    /// Writes `server.started`, and from now on the events about members of the cluster. Each node reports that it has
-    /// joined; one of the others reports that it has left.
+    /// Publishes `server.started` and begins publishing cluster membership events. Each node reports its own join, and
+    /// one of the remaining nodes reports a departure.
     pub fn follow_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
         let (name, cx) = (Some(self.server.clone()), router.context());
         self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
-        // A server that has left may be registered with another node by then.
+        // Cache the names, because a departed node may have re-registered under a new ID by the time we look it up.
         let (this, names) = (Arc::downgrade(self), Arc::new(Mutex::new(HashMap::default())));
         let router = Arc::downgrade(router);
         cluster.subscribe("events", move |event| {
@@ -103,7 +106,7 @@ impl Integrations {
     }
 
     async fn read_names(&self, names: &Mutex<HashMap<u64, String>>) {
-        // The other listeners wait for this one.
+        // Bound the query, since other cluster event listeners are blocked until this one returns.
         let servers = self.storage.cluster();
         if let Ok(Ok(servers)) = tokio::time::timeout(crate::stream::RETRY_DELAY, servers.servers()).await {
             names

@@ -1,4 +1,4 @@
-//! What administrators set. The same types are requests of the REST API, arguments of commands, and stored JSON.
+//! Integration settings and their validation. The same types serve as REST API requests, CLI arguments and stored JSON.
 
 use base::{
     limits::{Bound, Limit, Unit},
@@ -18,10 +18,10 @@ use utoipa::ToSchema;
 
 use crate::{table::Pattern, words};
 
-/// Maximum length of the text of a refusal, in bytes.
+/// Maximum length of a rejection's explanation.
 pub(crate) const REFUSAL_BYTES_MAX: usize = 1000;
 const URL_BYTES_MAX: usize = 2000;
-/// Words in one entry of a host's administrator.
+/// Maximum number of words in a rule or hook configured by a host administrator.
 const WORDS_OF_HOST_MAX: usize = 200;
 
 pub(crate) const STORED: Limit = Limit {
@@ -29,248 +29,253 @@ pub(crate) const STORED: Limit = Limit {
     subject: "Stored events",
     unit: Unit::Bytes,
     bounds: &[("cluster", Bound::Property("events.max_bytes"))],
-    excess: "The oldest are deleted. A warning comes when half of it waits for one webhook or feed.",
+    excess: "The oldest events are deleted. A warning is raised when the backlog of a webhook or feed reaches half the \
+         limit.",
 };
 
-/// How long events are kept.
+/// Event retention settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// During this time, events wait for webhooks and feeds and can be sent again.
-    #[property("events.retention_days", "Events are kept for", range = 1..=365)]
+    /// How long events remain available to webhooks and feeds for delivery and replay.
+    #[property("events.retention_days", "Event retention", range = 1..=365)]
     #[default(7)]
     pub keep_days: u32,
     /// When stored events exceed this size, the oldest are deleted.
-    #[property("events.max_bytes", "Space for events", range = 65_536..=1 << 40)]
+    #[property("events.max_bytes", "Event storage limit", range = 65_536..=1 << 40)]
     #[default(1 << 30)]
     pub max_bytes: u64,
 }
 
 /// The settings of one kind of integration.
 pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
-    /// The kind.
+    /// The kind of integration that these settings configure.
     const KIND: IntegrationKind;
-    /// Number of them that owners can have, and that the administrators of one host can have.
+    /// Maximum number of integrations of this kind: for owners, and for each host's administrators.
     const MAX: (usize, usize) = (100, 10);
 
-    /// Checks the settings, and writes them in their normal form.
+    /// Validates the settings and normalizes them in place.
     ///
     /// # Errors
-    /// The first value that is wrong, or that only an owner may set.
+    /// Reports the first value that is invalid or that `author` is not allowed to set.
     fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid>;
 
-    /// The address that gets signed requests.
+    /// Returns the URL that receives signed requests, if this kind has one.
     fn url(&mut self) -> Option<&mut String> {
         None
     }
 
-    /// Whether a program gets the texts of messages.
+    /// Returns whether the integration exposes message bodies to an external service.
     fn reveals_texts(&self) -> bool {
         false
     }
 
-    /// Whether a program asks for message events. A broad pattern such as `*` includes them only for an owner.
+    /// Returns whether the integration subscribes to message events. Broad patterns such as `*` include them only for
+    /// owners.
     fn reveals_metadata(&self, _is_of_owner: bool) -> bool {
         false
     }
 
-    /// The conditions of a rule or a hook.
+    /// Returns the match conditions of a rule or hook, or `None` for other kinds.
     fn conditions(&self) -> Option<&Conditions> {
         None
     }
 }
 
-/// The administrator who sets something.
+/// The administrator who is configuring an integration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Author<'a> {
-    /// An owner.
+    /// An owner of the server.
     Owner,
-    /// An administrator of this host.
+    /// An administrator of the given host.
     Host(&'a str),
 }
 
-/// A value that is not allowed.
+/// A validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
-    /// Name of its field.
+    /// Name of the offending field.
     pub field: &'static str,
-    /// The error, and what to do.
+    /// Describes the problem and how to fix it.
     pub why: Text,
 }
 
-/// The events that a webhook or a feed gets.
+/// The events delivered to a webhook or feed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct Subscription {
-    /// Types of events, such as `account.created`, `room.*` or `*`.
+    /// Event types, such as `account.created`, `room.*` or `*`.
     #[arg(long, required = true, value_delimiter = ',')]
     pub types: Vec<String>,
-    /// Only events about one of these accounts, rooms or domains. Default: all.
+    /// Limit events to these accounts, rooms or domains. Default: all.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub addresses: Vec<String>,
-    /// Whether the events have the texts of messages. Only an owner can allow that.
+    /// Include message bodies in events. Only an owner can enable this.
     #[serde(default)]
     #[arg(long = "include-bodies")]
     pub texts: bool,
 }
 
-/// A webhook.
+/// Webhook settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct WebhookSettings {
-    /// Address that gets the events, by POST.
+    /// URL that receives events as POST requests.
     #[arg(long)]
     pub url: String,
-    /// The events.
+    /// The events to deliver.
     #[serde(flatten)]
     #[command(flatten)]
     pub events: Subscription,
-    /// Most events in one request, up to 1000. With 1, the body is the event itself instead of a list.
+    /// Maximum number of events per request, up to 1000. If 1, the body is a single event instead of a list.
     #[serde(default = "default_batch")]
     #[arg(long, default_value_t = default_batch())]
     pub batch: u32,
-    /// Whether the events wait instead of being sent.
+    /// Queue events instead of delivering them.
     #[serde(default)]
     #[arg(long)]
     pub paused: bool,
 }
 
-/// Something that rules and hooks decide about.
+/// An action that rules and hooks can allow or reject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
 #[schema(as = PolicyAction)]
 pub enum Action {
-    /// Somebody creates an own account.
+    /// A user registers an account.
     Registration,
-    /// A chat client logs in with the right credentials.
+    /// A chat client logs in with valid credentials.
     Login,
     /// A user creates a room.
     RoomCreation,
-    /// A user enters a room.
+    /// A user joins a room.
     RoomEntry,
-    /// A user asks to see the presence of another one.
+    /// A user requests a subscription to another user's presence.
     ContactRequest,
-    /// A user wants to upload a file.
+    /// A user requests a file upload.
     Upload,
-    /// A user writes to another one, or to a room.
+    /// A user sends a message to another user or a room.
     Message,
 }
 
-/// The cases that a rule or a hook is for. All conditions must hold.
+/// The conditions under which a rule or hook applies. All of them must match.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct Conditions {
-    /// The actions.
+    /// Actions to match.
     #[arg(long, required = true, value_delimiter = ',')]
     pub actions: Vec<Action>,
-    /// Who acts: addresses, domains, `group:NAME@HOST`, `local` or `remote`. `!` before one makes it an exception.
-    /// Default: anybody.
+    /// Users performing the action: JIDs, domains, `group:NAME@HOST`, `local` or `remote`. Prefix an entry with `!` to
+    /// exclude it. Default: anyone.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub from: Vec<String>,
-    /// The recipient or the room, in the same form. Default: any.
+    /// Recipients or rooms, in the same format. Default: any.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub to: Vec<String>,
-    /// Networks of a login or a registration, such as `10.0.0.0/8`. `!` before one makes it an exception. Default: any.
+    /// Source networks for a login or registration, such as `10.0.0.0/8`. Prefix an entry with `!` to exclude it.
+    /// Default: any.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub networks: Vec<String>,
-    /// Words or phrases, of which the text must have one. With `*` at an end, it may be part of a longer word.
+    /// Match text that contains any of these words or phrases. A leading or trailing `*` also matches within longer
+    /// words.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub words: Vec<String>,
-    /// Whether the text must have a link. With `words`, either is enough.
+    /// Match text that contains a link. If `words` is also set, either one is enough.
     #[serde(default)]
     #[arg(long)]
     pub links: bool,
-    /// Domains whose links do not count.
+    /// Domains to ignore when matching links.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub allowed_links: Vec<String>,
 }
 
-/// A hook.
+/// Policy hook settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct HookSettings {
-    /// Address that is asked, by POST.
+    /// URL that receives the hook's POST requests.
     #[arg(long)]
     pub url: String,
-    /// The cases.
+    /// When to call the hook.
     #[serde(flatten)]
     #[command(flatten)]
     pub conditions: Conditions,
-    /// The decision if there is no valid answer in time.
+    /// Decision to apply if the hook does not return a valid response in time.
     #[arg(long)]
     pub on_failure: crate::Decision,
-    /// Time for the answer, from 100 to 10000 milliseconds.
+    /// Response timeout in milliseconds, from 100 to 10000.
     #[serde(default = "default_timeout")]
     #[arg(long, default_value_t = default_timeout())]
     pub timeout_ms: u32,
-    /// Whether it is not asked for now.
+    /// Temporarily stop calling the hook.
     #[serde(default)]
     #[arg(long)]
     pub paused: bool,
 }
 
-/// What a rule does.
+/// The effect of a matching rule.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = RuleEffect)]
 pub enum Effect {
-    /// The user gets an error.
+    /// Reject the action with an error.
     #[default]
     Refuse,
-    /// Later rules are left out.
+    /// Skip the remaining rules.
     Allow,
-    /// The words and links are replaced by asterisks.
+    /// Replace matching words and links with asterisks.
     Mask,
 }
 
-/// A rule.
+/// Rule settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct RuleSettings {
-    /// The cases.
+    /// When the rule applies.
     #[serde(flatten)]
     #[command(flatten)]
     pub conditions: Conditions,
-    /// What it does. Default: `refuse`.
+    /// Effect when the rule matches. Default: `refuse`.
     #[serde(default)]
     #[arg(long, default_value = "refuse", hide_default_value = true)]
     pub effect: Effect,
-    /// Explanation for a user who is refused.
+    /// Explanation shown to the user on rejection.
     #[serde(default)]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub text: String,
-    /// Its place among the rules: the lowest comes first. Rules with the same one are in the order of their names.
+    /// Evaluation order, lowest first. Ties are broken by name.
     #[serde(default = "default_order")]
     #[arg(long, default_value_t = default_order())]
     pub order: u32,
-    /// Whether it only counts its hits.
+    /// Count hits without applying the effect.
     #[serde(default)]
     #[arg(long = "count-only")]
     pub only_count: bool,
 }
 
-/// Default of [`WebhookSettings::batch`].
+/// Returns the default for [`WebhookSettings::batch`].
 #[must_use]
 pub const fn default_batch() -> u32 {
     100
 }
 
-/// Default of [`HookSettings::timeout_ms`].
+/// Returns the default for [`HookSettings::timeout_ms`].
 #[must_use]
 pub const fn default_timeout() -> u32 {
     2000
 }
 
-/// Default of [`RuleSettings::order`].
+/// Returns the default for [`RuleSettings::order`].
 #[must_use]
 pub const fn default_order() -> u32 {
     100
 }
 
 impl Subscription {
-    /// The filter of the webhook or feed that has this subscription. Only those of owners get message events.
+    /// Builds the event filter for the webhook or feed `stored`. Only integrations configured by an owner receive
+    /// message events.
     #[must_use]
     pub fn filter(&self, stored: &Integration) -> Filter {
         let types: EventTypes = self.types.iter().map(|pattern| EventTypes::matching(pattern)).collect();
@@ -288,7 +293,7 @@ impl Subscription {
 }
 
 impl Action {
-    /// All actions.
+    /// All actions, in declaration order.
     pub const ALL: [Self; 7] = [
         Self::Registration,
         Self::Login,
@@ -299,7 +304,7 @@ impl Action {
         Self::Message,
     ];
 
-    /// The name for programs.
+    /// Returns the name used in the API and CLI.
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value()
@@ -307,7 +312,7 @@ impl Action {
             .unwrap_or_default()
     }
 
-    /// Whether it has a text that one user writes for others.
+    /// Returns whether the action carries text that one user wrote for others.
     fn has_text(self) -> bool {
         matches!(self, Self::Message | Self::ContactRequest)
     }
@@ -318,7 +323,7 @@ impl Action {
 }
 
 impl Conditions {
-    /// Host and name of each group that they name.
+    /// Returns the host and name of every group referenced in `from` or `to`.
     #[must_use]
     pub fn groups(&self) -> Vec<(String, String)> {
         let patterns = self.from.iter().chain(&self.to).filter_map(|text| Pattern::parse(text));
@@ -358,17 +363,19 @@ impl Conditions {
                 .map(|host| host.to_string())
                 .map_err(|_| text!("{domain} is not a valid domain."))
         })?;
+
         if author != Author::Owner {
-            // The hits would tell what users write.
+            // Hit counts would reveal what users are writing.
             require(
                 !self.need_text() || !self.actions.iter().any(|it| it.has_text()),
                 "words",
-                || text!("Only an owner can look for words and links in messages and contact requests."),
+                || text!("Only an owner can match words and links in messages and contact requests."),
             )?;
             require(self.words.len() <= WORDS_OF_HOST_MAX, "words", || {
                 text!("Only an owner can enter more than 200 words.")
             })?;
         }
+
         let all = |has: fn(Action) -> bool| self.actions.iter().copied().all(has);
         require(
             self.to.is_empty() || all(|it| !it.is_entry() && it != Action::Upload),
@@ -376,13 +383,13 @@ impl Conditions {
             || text!("Registrations, logins and uploads have no recipient."),
         )?;
         require(self.networks.is_empty() || all(Action::is_entry), "networks", || {
-            text!("Networks are only for registrations and logins.")
+            text!("Networks apply only to registrations and logins.")
         })?;
         require(!self.need_text() || all(|it| it != Action::Login), "words", || {
-            text!("A login has no text.")
+            text!("Logins have no text to match.")
         })?;
         require(self.links || self.allowed_links.is_empty(), "allowed_links", || {
-            text!("To list allowed links, also choose the condition that the text contains a link.")
+            text!("To list allowed links, also enable the condition that the text contains a link.")
         })
     }
 }
@@ -398,12 +405,12 @@ impl Configuration for Subscription {
             _ => Ok(name.to_owned()),
         })?;
         require(!self.types.is_empty(), "types", || {
-            text!("Choose at least one type of event.")
+            text!("Choose at least one event type.")
         })?;
         normalise_all("addresses", &mut self.addresses, |address| {
             let jid = address.parse::<Jid>().ok().filter(Jid::is_bare);
             jid.map(|jid| jid.to_string())
-                .ok_or_else(|| text!("{address} is neither an address nor a domain."))
+                .ok_or_else(|| text!("{address} is not a valid bare JID or domain."))
         })
     }
 
@@ -426,7 +433,7 @@ impl Configuration for WebhookSettings {
     fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
         self.url = normal_url(&self.url, author).map_err(|why| Invalid { field: "url", why })?;
         require((1..=1000).contains(&self.batch), "batch", || {
-            text!("Choose from 1 to 1000 events.")
+            text!("The batch size must be between 1 and 1000 events.")
         })?;
         self.events.normalise(author)
     }
@@ -450,7 +457,7 @@ impl Configuration for HookSettings {
     fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
         self.url = normal_url(&self.url, author).map_err(|why| Invalid { field: "url", why })?;
         require((100..=10_000).contains(&self.timeout_ms), "timeout_ms", || {
-            text!("Choose from 100 to 10000 milliseconds.")
+            text!("The timeout must be between 100 and 10000 milliseconds.")
         })?;
         self.conditions.normalise(author)
     }
@@ -478,7 +485,7 @@ impl Configuration for RuleSettings {
         require(
             self.text.len() <= REFUSAL_BYTES_MAX && self.text.chars().all(is_character),
             "text",
-            || text!("The text is too long, or has characters that are not allowed in a message."),
+            || text!("The text is too long or contains characters that are not allowed in a message."),
         )?;
         let can_mask = self.conditions.need_text() && self.conditions.actions.iter().all(|it| it.has_text());
         require(self.effect != Effect::Mask || can_mask, "effect", || {
@@ -495,7 +502,7 @@ fn require(is_valid: bool, field: &'static str, why: impl FnOnce() -> Text) -> R
     is_valid.then_some(()).ok_or_else(|| Invalid { field, why: why() })
 }
 
-/// Normalises the entries of a list, and removes the empty ones.
+/// Normalizes each entry in `list` and drops empty ones.
 fn normalise_all(
     field: &'static str,
     list: &mut Vec<String>,
@@ -512,16 +519,17 @@ fn normalise_all(
 fn normal_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> {
     match (Pattern::parse(pattern), author) {
         (None, _) => Err(text!(
-            "{pattern} is not valid. Enter an address, a domain, group:NAME@HOST, local or remote."
+            "{pattern} is not valid. Enter a JID, a domain, group:NAME@HOST, local or remote."
         )),
         (Some((Pattern::Group { host, .. }, _)), Author::Host(own)) if host != own => {
-            Err(text!("{pattern} is a group of another host."))
+            Err(text!("The group {pattern} belongs to another host."))
         }
         (Some((pattern, is_exception)), _) => Ok(format!("{}{pattern}", if is_exception { "!" } else { "" })),
     }
 }
 
-/// The client checks the address again with each connection. Here the administrator learns of it at once.
+/// Validates and normalizes an endpoint URL. This only gives the administrator early feedback: the HTTP client checks
+/// the destination again on every connection.
 fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
@@ -529,12 +537,13 @@ fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
             && url.as_str().parse::<hyper::Uri>().is_ok()
     };
     let url = Url::parse(url.trim()).ok().filter(is_usable);
-    let url = url.ok_or_else(|| text!("Enter an address that begins with https:// or http://."))?;
+    let url = url.ok_or_else(|| text!("Enter a URL that starts with https:// or http://."))?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(text!(
-            "The address cannot have a user name or a password. Check the signature of the requests instead."
+            "The URL must not contain a username or password. Verify the request signature instead."
         ));
     }
+
     let is_public = match url.host() {
         Some(Host::Ipv4(address)) => transport::is_public(address.into()),
         Some(Host::Ipv6(address)) => transport::is_public(address.into()),
@@ -543,7 +552,7 @@ fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
     };
     if author != Author::Owner && !(is_public && url.scheme() == "https") {
         return Err(text!(
-            "Use an https:// address on the public internet. Only an owner can set other addresses."
+            "Use an https:// URL on the public internet. Only an owner can set other URLs."
         ));
     }
     Ok(url.into())

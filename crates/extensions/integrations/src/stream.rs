@@ -1,4 +1,7 @@
-//! The stream of events. One node of the cluster numbers new events, and sends the webhooks. Any node reads.
+//! The event stream.
+//!
+//! Only the node that holds the events claim (the sequencer) assigns positions to new events and delivers webhooks. Any
+//! node can read the stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,17 +17,17 @@ use tokio::{
 
 use crate::Integrations;
 
-/// Interval between two looks for new events.
+/// How often to poll for new events.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Time for which the numbering waits for other nodes to write the events that they still have in memory.
+/// How long the sequencer waits for peers to flush their buffered events.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
-/// Delay after an error of the database, and between two attempts to become the node that numbers.
+/// Delay after a database error, and between attempts to become the sequencer.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The only key of [`tables::EVENTS`].
+/// The only key in [`tables::EVENTS`].
 const CLAIM_KEY: &str = "events";
 
-/// The table that has the node which numbers events.
+/// The cluster table that records which node is the event sequencer.
 #[derive(Clone)]
 pub struct EventNode(Arc<Claims<String>>);
 
@@ -32,47 +35,47 @@ impl EventNode {
     /// Opens [`tables::EVENTS`].
     ///
     /// # Panics
-    /// If it is already open.
+    /// Panics if the table is already open.
     #[must_use]
     pub fn new(cache: &ClusteredCache) -> Self {
         Self(Arc::new(cache.claims(tables::EVENTS)))
     }
 }
 
-/// The next events of one subscriber.
+/// A page of events for one subscriber.
 #[derive(Debug, Default)]
 pub struct EventPage {
-    /// The events, in order.
+    /// The matching events, in stream order.
     pub events: Vec<EventLine>,
-    /// Position up to which the stream was read. Events of other subscribers count, too.
+    /// Position up to which the stream was read, including events that were filtered out.
     pub end: i64,
-    /// Position of the last expired event, if the subscriber has missed some.
+    /// Position of the last expired event, if the subscriber missed any.
     pub expired: Option<i64>,
 }
 
-/// An event for a subscriber.
+/// An event serialized for a subscriber.
 #[derive(Debug)]
 pub struct EventLine {
-    /// Its position in the stream.
+    /// Position in the stream, from which a reader can resume.
     pub position: i64,
-    /// Its ID.
+    /// Unique event ID.
     pub id: LogId,
-    /// The [`storage::events::Event`] as JSON, on one line.
+    /// The [`storage::events::Event`] as a single line of JSON.
     pub json: String,
 }
 
 impl Integrations {
-    /// Reads events behind a position. If there are none for this filter, waits for some, at most for `wait`.
+    /// Reads the events that follow position `after`, waiting up to `wait` if none match `filter` yet.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn read(&self, filter: &Filter, after: i64, wait: Duration) -> Result<EventPage, StorageError> {
         let (deadline, mut position) = (Instant::now() + wait, after);
         loop {
             let page = self.read_page(filter, position).await?;
             let is_at_end = page.end == position;
-            // The events of others may be many.
+            // Allow extra time to skip over what may be a long run of non-matching events.
             let deadline = if is_at_end { deadline } else { deadline + RETRY_DELAY };
             if !page.events.is_empty() || page.expired.is_some() || Instant::now() >= deadline || self.is_stopping() {
                 return Ok(page);
@@ -84,7 +87,7 @@ impl Integrations {
         }
     }
 
-    /// Whether this server stops. Readers must end then.
+    /// Returns whether this node is shutting down, in which case readers must stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.stopping.is_cancelled()
@@ -102,6 +105,7 @@ impl Integrations {
         if last <= after {
             return Ok(page);
         }
+
         let blocks = events.read(after).await?;
         let before_first = blocks.first().map_or(last, |block| block.after_position);
         page.expired = (before_first > after).then_some(before_first);
@@ -119,7 +123,7 @@ impl Integrations {
         Ok(page)
     }
 
-    /// Numbers events and sends the webhooks while this node is the one for that. It never ends.
+    /// Competes for the sequencer claim and, while holding it, numbers events and delivers webhooks. Never returns.
     #[crate::boxed]
     pub async fn serve(self: Arc<Self>, router: Arc<Router>, node: EventNode) {
         let (placement, mut changes) = (node.0, self.changes.subscribe());
@@ -141,13 +145,13 @@ impl Integrations {
         }
     }
 
-    /// Ends when there are no subscribers.
+    /// Numbers new events until no subscribers remain.
     async fn number_events(&self, router: &Router, numbered: &watch::Sender<()>) {
         while self.loaded.load().subscribers > 0 {
             match self.number_new(router, numbered).await {
                 Ok(()) => sleep(POLL_INTERVAL).await,
                 Err(error) => {
-                    tracing::warn!(target: "events", %error, "could not number new events; retrying in 1 s");
+                    tracing::warn!(target: "events", %error, "failed to sequence new events; retrying in 1 s");
                     sleep(RETRY_DELAY).await;
                 }
             }
@@ -159,17 +163,19 @@ impl Integrations {
         let Some(newest) = events.newest_unnumbered().await? else {
             return Ok(());
         };
-        // A clock that is far ahead must not spread to the IDs of messages.
+        // Keep a clock that is far ahead from skewing message IDs.
         if self.storage.clock().time_of(newest) < storage::later(self.storage.now(), storage::days(1)) {
             self.storage.log().observe(newest);
         }
-        // An earlier event may still be on its way to the database, above all after an outage. A dead node soon leaves.
+        // Earlier events may still be in flight to the database, especially after an outage. A dead node cannot stall
+        // this for long, because it soon leaves the cluster.
         let flushing = async {
             while router.forwarder().complete_log().await.is_err() {
                 sleep(POLL_INTERVAL).await;
             }
         };
         let _ = timeout(FLUSH_TIMEOUT, flushing).await;
+
         loop {
             let is_complete = events.number(newest, self.storage.now()).await?;
             numbered.send_replace(());
@@ -179,7 +185,7 @@ impl Integrations {
         }
     }
 
-    /// Keeps a task for each webhook. Dropping the future ends them.
+    /// Keeps one task running per webhook. Dropping the future aborts them all.
     async fn run_webhooks(self: &Arc<Self>, numbered: &watch::Sender<()>) {
         let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
         let mut running = HashMap::<_, AbortHandle>::default();

@@ -1,5 +1,7 @@
-//! Finds the rules or hooks whose conditions hold. The work does not grow with their number: each address, and each word
-//! that is found, has the set of all entries that name it.
+//! An index for finding the rules or hooks that match an action.
+//!
+//! Each JID, domain and word maps to a bitset of the entries that mention it, so the cost of a lookup does not grow
+//! with the number of entries.
 
 use std::{
     fmt,
@@ -13,17 +15,17 @@ use transport::Network;
 
 use crate::{Action, Conditions, links, words::Words};
 
-/// Words of a [`Set`].
+/// Number of 64-bit words in a [`Set`].
 const SET_WORDS: usize = 8;
 
-/// Bare JIDs of the members of groups, by host and name.
+/// Bare JIDs of group members, keyed by host and group name.
 pub(crate) type Members = HashMap<(String, String), Vec<String>>;
 
-/// Entries of a table, by their positions.
+/// A bitset of table entries, indexed by position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Set([u64; SET_WORDS]);
 
-/// Rules or hooks in their order, with an index of their conditions.
+/// Rules or hooks in evaluation order, indexed by their conditions.
 pub(crate) struct Table<T> {
     entries: Vec<T>,
     by_action: [Set; Action::ALL.len()],
@@ -31,18 +33,19 @@ pub(crate) struct Table<T> {
     by_host: HashMap<String, Set>,
     from: Addresses,
     to: Addresses,
-    /// The networks of entries that have some, each with whether it is an exception.
+    /// Network conditions per entry. The flag marks an excluded network.
     networks: Vec<(usize, Vec<(Network, bool)>)>,
+    /// Entries with a word or link condition.
     need_text: Set,
     words: Words,
-    /// The allowed domains of entries about links.
+    /// Allowed domains for each entry with a link condition.
     links: Vec<(usize, Vec<String>)>,
 }
 
-/// An entry of a list of addresses.
+/// One element of a `from` or `to` condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Pattern {
-    /// A bare JID, or a domain with its subdomains.
+    /// A bare JID, or a domain and its subdomains.
     Address(Jid),
     Group {
         host: String,
@@ -52,28 +55,29 @@ pub(crate) enum Pattern {
     Remote,
 }
 
-/// The entries that name something: first those that mean it, then those for which it is an exception.
+/// The entries that mention a pattern, as `[including, excluding]`.
 type Named = [Set; 2];
 
+/// Index over the `from` or `to` conditions.
 #[derive(Default)]
 struct Addresses {
-    /// Entries that name nobody, apart from exceptions.
+    /// Entries with no positive pattern, which match everyone they do not exclude.
     of_anybody: Set,
     named: HashMap<String, Named>,
     local: Named,
     remote: Named,
 }
 
-/// Somebody who acts, or a recipient.
+/// The actor or recipient in a case.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Party<'a> {
     pub(crate) jid: &'a Jid,
-    /// Its host. Empty if it has none.
+    /// The virtual host that `jid` belongs to, or empty if there is none.
     pub(crate) host: &'a str,
     pub(crate) is_local: bool,
 }
 
-/// Something to decide about.
+/// An attempted action to evaluate against rules and hooks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Case<'a> {
     pub(crate) action: Action,
@@ -83,7 +87,7 @@ pub(crate) struct Case<'a> {
 }
 
 impl<T> Table<T> {
-    /// Indexes entries, each with its host and its conditions.
+    /// Builds a table from `(entry, host, conditions)` tuples.
     pub(crate) fn new(mut entries: Vec<(T, Option<String>, Conditions)>, members: &Members) -> Self {
         entries.truncate(SET_WORDS * 64);
         let words = entries.iter().enumerate();
@@ -129,17 +133,18 @@ impl<T> Table<T> {
         }
     }
 
-    /// Whether an entry is about this action.
+    /// Returns whether any entry covers `action`.
     pub(crate) fn has(&self, action: Action) -> bool {
         !self.by_action[action as usize].is_empty()
     }
 
-    /// Whether an entry matches the action and sender of a case, whatever its recipient and text.
+    /// Returns whether any entry matches the action and sender, regardless of recipient and text.
     pub(crate) fn has_for_sender(&self, case: &Case<'_>) -> bool {
         !(self.by_action[case.action as usize] & self.from.matching(Some(&case.from))).is_empty()
     }
 
-    /// The entries that match, in their order, each with its position. `texts` is only called if one depends on them.
+    /// Returns the matching entries and their positions, in order. Calls `texts` only if a candidate has a word or link
+    /// condition.
     pub(crate) fn matching<'t, F: FnOnce() -> &'t [String]>(
         &self,
         case: &Case<'_>,
@@ -155,6 +160,7 @@ impl<T> Table<T> {
                 found.remove(*entry);
             }
         }
+
         let undecided = found & self.need_text;
         if !undecided.is_empty() {
             found = found.without(undecided);
@@ -165,7 +171,8 @@ impl<T> Table<T> {
         found.iter().map(|entry| (entry, &self.entries[entry]))
     }
 
-    /// Reports the words and links of these entries in a text, each with those that mean it, and with its bytes.
+    /// Calls `found` for each word or link in `text` that matches any of `entries`, passing the matching entries and
+    /// the byte range.
     pub(crate) fn find_in(&self, text: &str, entries: Set, mut found: impl FnMut(Set, Range<usize>)) {
         let mut report = |meaning: Set, bytes| {
             if !(meaning & entries).is_empty() {
@@ -201,6 +208,7 @@ impl<T> Default for Table<T> {
     }
 }
 
+/// Returns whether `ip` is included and not excluded. A list with only exclusions includes everything else.
 fn is_within(networks: &[(Network, bool)], ip: IpAddr) -> bool {
     let of_kind = |is_exception| networks.iter().filter(move |(_, kind)| *kind == is_exception);
     let has = |is_exception| of_kind(is_exception).any(|(network, _)| network.contains(ip));
@@ -234,10 +242,10 @@ impl Addresses {
         let Some(party) = party else { return self.of_anybody };
         let [mut meant, mut excepted] = if party.is_local { self.local } else { self.remote };
         meant |= self.of_anybody;
-        // A host does not belong to the domains above it.
+        // Stop at the virtual host, which is not covered by patterns for its parent domains.
         let parent = |domain: &&'_ str| (*domain != party.host).then(|| domain.find('.')).flatten();
         let mut next = Some(party.jid.bare_str());
-        while let Some(address) = next.filter(|_| !self.named.is_empty()) {
+        while !self.named.is_empty() && let Some(address) = next {
             if let Some(named) = self.named.get(address) {
                 meant |= named[0];
                 excepted |= named[1];
@@ -252,7 +260,7 @@ impl Addresses {
 }
 
 impl Pattern {
-    /// Parses a pattern. The second value says whether it is an exception.
+    /// Parses a pattern, also returning whether it is negated with `!`.
     pub(crate) fn parse(text: &str) -> Option<(Self, bool)> {
         let (text, is_exception) = text
             .strip_prefix('!')
@@ -362,7 +370,7 @@ mod tests {
                 from: patterns.split_terminator(',').map(str::to_owned).collect(),
                 ..Conditions::default()
             };
-            // The entry is in the second word of the sets.
+            // Pad the table so that the entry lands in the bitset's second word.
             let mut entries = vec![((), None, Conditions::default()); 70];
             entries.push(((), None, conditions));
             let jid = address.parse().unwrap();

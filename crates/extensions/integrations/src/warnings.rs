@@ -1,4 +1,5 @@
-//! Warnings about subscribers that are late, and about hooks that fail. Their texts stay the same while a problem lasts.
+//! Warnings about lagging subscribers and failing hooks. A warning's text stays the same for as long as the problem
+//! persists.
 
 use std::time::Duration;
 
@@ -7,27 +8,27 @@ use storage::{Backlog, Integration, IntegrationKind, StorageError, earlier};
 
 use crate::Integrations;
 
-/// Delay from which a webhook counts as late.
+/// Backlog age at which a webhook counts as lagging.
 const LATE: Duration = Duration::from_mins(10);
-/// Time for which the last failure of a hook is worth a warning.
+/// How long to keep warning after a hook's last failure.
 const FAILURE_SHOWN: Duration = Duration::from_mins(5);
 
-/// A problem of an integration.
+/// A problem with an integration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Whether events are lost, or will be soon.
+    /// Whether events have been lost or soon will be.
     pub is_serious: bool,
-    /// The problem.
+    /// Description of the problem.
     pub message: Text,
-    /// What to do.
+    /// Suggested fix.
     pub advice: Text,
 }
 
 impl Integrations {
-    /// Looks for problems, and updates the metric of the delay.
+    /// Returns the current warnings and updates the event delay metric.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn warnings(&self) -> Result<Vec<Warning>, StorageError> {
         let (mut warnings, now) = (Vec::new(), self.storage.now());
@@ -38,13 +39,14 @@ impl Integrations {
         } else {
             Vec::new()
         };
+
         for it in &all {
             let name = it.name.as_str();
             if it.is_disabled {
                 warnings.push(Warning {
                     is_serious: true,
-                    message: text!("{name} is disabled because its creator's access has ended"),
-                    advice: text!("check its address on the Integrations page, then save it again or remove it"),
+                    message: text!("{name} is disabled because its creator no longer has access"),
+                    advice: text!("check its URL on the Integrations page, then save it again or remove it"),
                 });
             }
             match it.kind {
@@ -61,7 +63,7 @@ impl Integrations {
                 {
                     warnings.push(Warning {
                         is_serious: false,
-                        message: text!("the hook {name} has failed in the last five minutes"),
+                        message: text!("hook {name} failed within the last five minutes"),
                         advice: last_failure(it),
                     });
                 }
@@ -80,23 +82,22 @@ impl Integrations {
                 .is_some_and(|since| since < earlier(self.storage.now(), time))
         };
         let (is_serious, message, advice) = if backlog.expired.is_some() || it.lost_at.is_some() {
-            let advice = text!("fix the receiving program, then let the integration continue on the Integrations page");
-            (true, text!("events have expired before {name} got them"), advice)
+            let advice = text!("fix the receiving application, then resume the integration on the Integrations page");
+            (true, text!("events expired before they were delivered to {name}"), advice)
         } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
             let advice = text!(
-                "fix the receiving program, or give events more time and space (events.retention_days, \
-                 events.max_bytes)"
+                "fix the receiving application, or increase event retention (events.retention_days, events.max_bytes)"
             );
             (
                 true,
-                text!("events waiting for {name} have used half of their retention time or space"),
+                text!("events queued for {name} have reached half of the retention period or storage limit"),
                 advice,
             )
         } else if it.kind == IntegrationKind::Webhook && has_waited(LATE) {
             let advice = last_failure(it);
             (
                 false,
-                text!("events have waited for the webhook {name} for more than ten minutes"),
+                text!("events have been queued for webhook {name} for more than ten minutes"),
                 advice,
             )
         } else {

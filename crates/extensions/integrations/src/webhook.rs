@@ -1,4 +1,6 @@
-//! Sends events to an address: one request at a time, and each until it succeeds. So they arrive in order.
+//! Webhook delivery.
+//!
+//! Each webhook has one request in flight at a time and retries it until it succeeds, so events arrive in order.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,13 +19,14 @@ use crate::{
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Delays between two attempts: the first, the longest, and the longest that a receiver can ask for.
+/// Initial retry delay, which doubles after each failure.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(60);
+/// Longest delay that a receiver can request with `Retry-After`.
 const ASKED_DELAY_MAX: Duration = Duration::from_hours(1);
-/// Interval for storing the position. After the death of this node, the events of that time are sent again.
+/// How often the position is checkpointed. If this node crashes, events since the last checkpoint are redelivered.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes of a response that are read, so that its connection can be used again.
+/// How much of a response body to drain so that the connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// A webhook that is not paused.
@@ -34,22 +37,22 @@ pub(crate) struct Webhook {
     endpoint: Endpoint,
 }
 
-/// A request that has not succeeded.
+/// A failed delivery attempt.
 struct Failure {
     why: Text,
     is_too_large: bool,
     retry_after: Option<Duration>,
 }
 
-/// The task of a webhook.
+/// State of a webhook's delivery task.
 struct Sender<'a> {
     webhook: &'a Webhook,
     integrations: &'a Integrations,
-    /// Position of the last event that has arrived.
+    /// Position of the last delivered event.
     position: i64,
-    /// The position in the database, and the time at which it was stored.
+    /// The last checkpointed position and when it was saved.
     saved: (i64, Instant),
-    /// Most events in a request. It shrinks if the receiver finds a request too large.
+    /// Maximum number of events per request. Halved when the receiver rejects a request as too large.
     batch: usize,
 }
 
@@ -63,12 +66,12 @@ impl Webhook {
         }
     }
 
-    /// Changes when its task must start again.
+    /// Returns a key that changes whenever the delivery task must be restarted.
     pub(crate) fn identity(&self) -> (String, i64, bool) {
         (self.stored.name.clone(), self.stored.version, self.endpoint.key.is_ok())
     }
 
-    /// Sends events. It ends only if it cannot read its position.
+    /// Delivers events indefinitely. Returns only if the starting position cannot be loaded.
     pub(crate) async fn run(self: Arc<Self>, integrations: Arc<Integrations>, mut numbered: watch::Receiver<()>) {
         let stored = integrations
             .storage
@@ -90,7 +93,7 @@ impl Webhook {
             match sender.send_page().await {
                 Ok(true) => {}
                 Ok(false) => _ = timeout(SAVE_INTERVAL, numbered.changed()).await,
-                // Other tasks report the database.
+                // Other tasks already log database errors.
                 Err(_) => sleep(crate::stream::RETRY_DELAY).await,
             }
             sender.save_if_due().await;
@@ -109,6 +112,7 @@ impl Webhook {
             }
             [] => return Ok(()),
         };
+
         let failed = |why| Failure {
             why,
             is_too_large: false,
@@ -129,12 +133,12 @@ impl Webhook {
 }
 
 impl Sender<'_> {
-    /// Sends the next events. Returns false at the end of the stream.
+    /// Delivers the next page of events. Returns `false` at the end of the stream.
     async fn send_page(&mut self) -> Result<bool, StorageError> {
         let (storage, stored, start) = (&self.integrations.storage, &self.webhook.stored, self.position);
         let page = self.integrations.read_page(&self.webhook.filter, start).await?;
         if let Some(expired) = page.expired {
-            tracing::error!(target: "events", webhook = stored.name, "events have expired before a webhook got them");
+            tracing::error!(target: "events", webhook = stored.name, "events expired before webhook delivery");
             storage.integrations().note_loss(stored, storage.now()).await?;
             self.position = expired;
         }
@@ -150,7 +154,8 @@ impl Sender<'_> {
         Ok(page.end > start)
     }
 
-    /// Sends the first of these events. Returns their number, or `None` if they have expired meanwhile.
+    /// Delivers the first batch of `events`, retrying with backoff. Returns the number delivered, or `None` if they
+    /// expired in the meantime.
     async fn send_until_taken(&mut self, events: &[EventLine]) -> Option<usize> {
         let (webhook, mut delay) = (self.webhook, FIRST_DELAY);
         loop {
@@ -158,7 +163,7 @@ impl Sender<'_> {
             match webhook.post(&events[..count]).await {
                 Ok(()) => {
                     if delay > FIRST_DELAY {
-                        tracing::info!(target: "events", webhook = webhook.stored.name, "a webhook works again");
+                        tracing::info!(target: "events", webhook = webhook.stored.name, "webhook recovered");
                     }
                     return Some(count);
                 }
@@ -179,7 +184,8 @@ impl Sender<'_> {
         }
     }
 
-    /// Errors of the database are ignored here and below: the events must go on, and the next call makes up for it.
+    /// Records a failed delivery. Database errors are ignored here and in `save`, because delivery must continue and
+    /// the next call catches up.
     async fn note_failure(&mut self, why: Text) {
         base::metrics::WEBHOOK_FAILURES.increment();
         self.save().await;

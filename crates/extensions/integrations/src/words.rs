@@ -1,4 +1,4 @@
-//! Finds words and phrases in a text, whatever their case, their width, and the invisible characters in them.
+//! Word and phrase matching that ignores case, character width and invisible characters.
 
 use std::{borrow::Cow, collections::BTreeMap, ops::Range};
 
@@ -9,29 +9,29 @@ use crate::table::Set;
 
 const WORD_BYTES_MAX: usize = 100;
 
-/// The words of all entries of a table.
+/// A matcher for the word conditions of every entry in a table.
 pub(crate) struct Words {
     /// `None` if there are no words.
     finder: Option<AhoCorasick>,
-    /// The entries that have each word of the finder, by their [`ends`].
+    /// For each pattern in `finder`, the entries that match, indexed by [`ends`].
     entries: Vec<[Set; 4]>,
 }
 
-/// A text in the form in which it is searched.
+/// Text normalized for searching.
 struct Folded<'a> {
     text: Cow<'a, str>,
-    /// For each byte, the position of its character in the original. Empty if both are the same.
+    /// Maps each byte to its character's offset in the original. Empty if folding changed nothing.
     origins: Vec<usize>,
 }
 
-/// Whether an administrator can name this word.
+/// Returns whether `word` is valid in a word condition.
 pub(crate) fn is_word(word: &str) -> bool {
     let inner = word.trim_matches('*');
     word.len() <= WORD_BYTES_MAX && !inner.contains(char::is_control) && !fold(inner).text.trim().is_empty()
 }
 
 impl Words {
-    /// Indexes words, each with its entry.
+    /// Builds a matcher from `(entry, word)` pairs.
     pub(crate) fn new<'a>(words: impl Iterator<Item = (usize, &'a str)>) -> Self {
         let mut entries: BTreeMap<String, [Set; 4]> = BTreeMap::new();
         for (entry, word) in words {
@@ -40,7 +40,7 @@ impl Words {
                 entries.entry(folded).or_default(),
                 ends(word.starts_with('*'), word.ends_with('*')),
             );
-            // A word that may go on at an end need not do so.
+            // A wildcard also matches the empty string, so register every subset of the wildcard ends.
             (0..sets.len())
                 .filter(|goes_on| goes_on & !open == 0)
                 .for_each(|goes_on| sets[goes_on].insert(entry));
@@ -49,12 +49,12 @@ impl Words {
             .ascii_case_insensitive(true)
             .build(entries.keys());
         Self {
-            finder: finder.ok().filter(|_| !entries.is_empty()),
+            finder: if entries.is_empty() { None } else { finder.ok() },
             entries: entries.into_values().collect(),
         }
     }
 
-    /// Reports each word in a text, with its entries and its bytes.
+    /// Calls `found` for each match in `original`, passing the matching entries and the byte range.
     pub(crate) fn find_in(&self, original: &str, mut found: impl FnMut(Set, Range<usize>)) {
         let Some(finder) = &self.finder else { return };
         let Folded { text, origins } = fold(original);
@@ -69,12 +69,12 @@ impl Words {
     }
 }
 
-/// The ends of a word at which a longer one goes on, as a number below 4.
+/// Encodes the sides on which a match continues into a longer word as a two-bit mask.
 fn ends(before: bool, after: bool) -> usize {
     usize::from(before) | usize::from(after) << 1
 }
 
-/// Extends the marks on the bytes of a text to whole words.
+/// Extends the marked bytes in `text` to cover whole words.
 pub(crate) fn widen(text: &str, is_marked: &mut [bool]) {
     let mut start = 0;
     for end in (1..=text.len()).filter(|end| text.is_char_boundary(*end) && is_boundary(text, *end)) {
@@ -94,7 +94,7 @@ fn fold(original: &str) -> Folded<'_> {
         decompose_compatible(character, |part| match part.is_whitespace() {
             true if text.ends_with(' ') => {}
             true => text.push(' '),
-            // The way over capitals makes "ss" of "ß", and one letter of the two small sigmas.
+            // Round-tripping through uppercase maps "ß" to "ss" and unifies the two lowercase sigmas.
             false => text.extend(part.to_uppercase().flat_map(char::to_lowercase)),
         });
         origins.resize(text.len(), position);
@@ -103,13 +103,14 @@ fn fold(original: &str) -> Folded<'_> {
     Folded { text, origins }
 }
 
-/// The usual ones of Unicode's default ignorable code points.
+/// Returns whether `character` is one of the common default-ignorable Unicode code points.
 fn is_invisible(character: char) -> bool {
     matches!(character, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}'
         | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// Whether a word can begin or end at this byte. Thai, Lao, Khmer, Burmese, Chinese and Japanese have no spaces.
+/// Returns whether a word can start or end at this byte offset. Thai, Lao, Khmer, Burmese, Chinese and Japanese are
+/// written without spaces, so any position in them qualifies.
 fn is_boundary(text: &str, position: usize) -> bool {
     let is_letter = |character: char| {
         let has_no_spaces = matches!(character, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}'

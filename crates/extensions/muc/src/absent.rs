@@ -1,8 +1,10 @@
-//! Messages for members who are not in the room, if they have asked for them (`behaviours/registration`). Siskin and
-//! Snikket for iOS end their session in the background, and rely on this to be woken. The protocol is that of Tigase.
+//! Offline delivery of room messages to absent members, using Tigase's protocol.
 //!
-//! A room may have thousands of such members, and each local one may need the database. So a task of its own sends the
-//! messages, and the occupants do not wait for it.
+//! Members opt in when they register with the room. Siskin and Snikket for iOS close their session in the background
+//! and rely on these messages to trigger push notifications.
+//!
+//! A room may have thousands of such members, and each local one may require a database query, so delivery runs in a
+//! separate task that does not delay the occupants.
 
 use std::sync::Arc;
 
@@ -17,46 +19,46 @@ use crate::{
     state::RoomState,
 };
 
-/// Maximum size of the messages that wait for absent members on one node, in bytes.
+/// Maximum total size of the messages queued for absent members on one node.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// Those of one room.
+/// Maximum size of the messages queued by a single room.
 const ROOM_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) const WAITING: Limit = Limit {
     name: "muc_absent_members",
-    subject: "Messages of rooms that wait to be sent to absent members",
+    subject: "Room messages queued for absent members",
     unit: Unit::Bytes,
     bounds: &[
         ("node", Bound::Fixed(WAITING_BYTES_MAX)),
         ("room", Bound::Fixed(ROOM_BYTES_MAX)),
     ],
-    excess: "Absent members do not get the message. They find it in the archive of the room.",
+    excess: "The message is not sent to absent members. They can retrieve it from the room's archive.",
 };
 
-/// Memory for the waiting messages of all rooms, by room.
+/// Creates the node-wide memory budget for queued messages, keyed by room JID.
 pub(crate) fn budget() -> Budget<String> {
     Budget::new(&WAITING, WAITING_BYTES_MAX, ROOM_BYTES_MAX)
 }
 
-/// Messages of one room that wait for its absent members. `None` while no task sends any.
+/// A room's queue of messages for absent members. Holds `None` while no delivery task is running.
 #[derive(Default)]
 pub(crate) struct AbsentMembers(Arc<Mutex<Option<Batch>>>);
 
 struct Batch {
-    /// State of the room after the last message.
+    /// Room state as of the most recently queued message.
     room: RoomState,
     messages: Vec<Waiting>,
 }
 
 struct Waiting {
     stanza: Stanza,
-    /// Bare JID of the real sender.
+    /// The sender's real bare JID.
     author: Jid,
     _permit: Permit<String>,
 }
 
 impl AbsentMembers {
-    /// Sends the absent members what an occupant has said to everybody, if that is among these stanzas.
+    /// Queues any occupant groupchat messages among `notifications` for delivery to absent members.
     pub(crate) fn send(&self, cx: &Context, budget: &Budget<String>, room: &RoomState, notifications: &[Notification]) {
         let public = notifications
             .iter()
@@ -66,7 +68,11 @@ impl AbsentMembers {
                 && room.affiliations.receivers().next().is_some()
                 && must_see(stanza)
                 && !Hint::NoStore.is_in(stanza);
-            let nick = stanza.from.as_ref().filter(|_| is_wanted).and_then(Jid::resource);
+            if !is_wanted {
+                continue;
+            }
+
+            let nick = stanza.from.as_ref().and_then(Jid::resource);
             let Some(author) = nick.and_then(|nick| room.occupants.named(nick)) else {
                 continue;
             };
@@ -74,7 +80,7 @@ impl AbsentMembers {
                 continue;
             };
             let mut stanza = stanza.clone();
-            // The hint makes the member's server keep the message, because no archive does.
+            // The room has no archive, so add the hint that makes the member's server queue the message.
             if !room.config.is_archived && !Hint::NoPermanentStore.is_in(&stanza) {
                 stanza = stanza.child(&Hint::NoPermanentStore.to_element());
             }
@@ -115,6 +121,7 @@ async fn send_batches(cx: Context, queue: Arc<Mutex<Option<Batch>>>) {
     }
 }
 
+/// Takes the queued messages. If there are none, marks the delivery task as finished and returns `None`.
 fn next_batch(queue: &Mutex<Option<Batch>>) -> Option<Batch> {
     let mut queue = queue.lock();
     queue.take_if(|batch| batch.messages.is_empty());
@@ -132,14 +139,16 @@ async fn send_to_member(cx: &Context, batch: &Batch, member: &Jid) {
         if cx.hosts().contains(member.domain()) {
             cx.send_to_absent(stanza, &present).await;
         } else if present.is_empty() {
-            // Another server might pass it on to the sessions that have it already.
+            // Skipped if the member has joined, because the remote server might deliver a duplicate to those sessions.
             cx.send(stanza).await;
         }
     }
 }
 
-/// Whether a stanza is an error for such a message. Most servers return one for each, even if they wake a phone (RFC
-/// 6121 §8.5.2.1.1). These errors must not use up what the occupants from that server may send.
+/// Returns whether `stanza` is the bounce of a message sent to an absent member.
+///
+/// Most servers bounce every such message, even if they also send a push notification (RFC 6121 §8.5.2.1.1). These
+/// bounces must not count against the limits for that server's occupants.
 pub(crate) fn is_bounce(stanza: &Stanza) -> bool {
     let is_from_account = (stanza.from.as_ref()).is_some_and(|from| from.is_bare() && from.local().is_some());
     stanza.kind == Kind::Message(MessageType::Error)

@@ -1,7 +1,7 @@
-//! Events of accounts that concern rooms.
+//! Forwards account and session events to rooms.
 //!
-//! Deleted accounts lose their affiliations with all rooms, so that a new account of the same name has none (XEP-0045
-//! §5.2). The database does that; this removes them from the rooms in memory.
+//! A deleted account loses all its affiliations, so that a new account with the same name inherits none (XEP-0045
+//! §5.2). The database deletes the stored affiliations; this module updates the rooms that are loaded.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use router::{Account, Context, Feature, Session, SharingChange, Xep, async_trait
 
 use crate::Rooms;
 
-/// Removes deleted accounts and blocked occupants from rooms, and tells rooms of changed groups and where sessions are.
+/// Feature that notifies rooms of deleted accounts, new blocklist entries, group changes and session moves.
 pub struct RoomAccounts(Rooms);
 
 impl RoomAccounts {
-    /// Creates the feature for these rooms.
+    /// Creates a feature that forwards events to `rooms`.
     #[must_use]
     pub fn new(rooms: &Rooms) -> Self {
         Self(rooms.clone())

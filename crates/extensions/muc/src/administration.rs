@@ -1,7 +1,7 @@
-//! Requests of the server's administrators to rooms. They work on every node.
+//! Room operations for server administrators, available on any node.
 //!
-//! An administrator acts as the service itself, which has the rights of an owner in every room. So most requests are
-//! those of XEP-0045. The others are in a private namespace, and no client can send them.
+//! Requests are sent from the MUC service's own JID, which has owner privileges in every room, so most operations are
+//! ordinary XEP-0045 requests. The rest use a private namespace that is not accepted from clients.
 
 use std::time::Duration;
 
@@ -14,23 +14,24 @@ use crate::{
     request::{IqRequest, bad_request},
 };
 
-/// Namespace of the requests that only the service sends.
+/// Namespace for requests that only the MUC service may send.
 pub(crate) const ADMINISTRATION: &str = "urn:hearth:rooms";
-/// Timeout for the answer of a room.
+/// Time to wait for a room's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether this address is the service of a room.
+/// Returns whether the JID is that of the MUC service hosting `room`.
 pub(crate) fn is_service(address: &Jid, room: &Jid) -> bool {
     address.as_str() == room.domain()
 }
 
 impl Rooms {
-    /// Sends a room the payload of an IQ with the rights of an owner, and returns the payload of the answer. So
-    /// administrators of the server can do what a client of an owner can: configure and destroy the room
-    /// (`muc#owner`), change its lists (`muc#admin`), and retract messages (XEP-0425).
+    /// Sends an IQ to a room with owner privileges and returns the response payload.
+    ///
+    /// This lets server administrators do anything a room owner can: configure or destroy the room (`muc#owner`),
+    /// change affiliations and roles (`muc#admin`), and retract messages (XEP-0425).
     ///
     /// # Errors
-    /// The error of the room, or no answer in time.
+    /// Fails if the room rejects the request or does not respond in time.
     pub async fn administer(
         &self,
         cx: &Context,
@@ -43,10 +44,11 @@ impl Rooms {
         Ok(answer.children.first().map(Child::to_element))
     }
 
-    /// Creates a room with its first owner, and configures it. It is open at once, and stays although nobody is in it.
+    /// Creates a persistent, unlocked room that belongs to `owner` and is configured by `form`.
     ///
     /// # Errors
-    /// `conflict` if the room exists, `not-acceptable` if the form has an invalid value, or no answer in time.
+    /// Returns `conflict` if the room exists and `not-acceptable` if the form has an invalid value. Also fails on
+    /// timeout.
     pub async fn create(&self, cx: &Context, room: &Jid, owner: &Jid, form: &Form) -> Result<(), RequestError> {
         let create = Element::new("create", ADMINISTRATION)
             .attr("owner", owner.bare_str())
@@ -54,28 +56,29 @@ impl Rooms {
         self.administer(cx, room, IqType::Set, &create).await.map(|_| ())
     }
 
-    /// Removes the messages before this one from the memory of a room, after they were deleted from the database.
+    /// Evicts messages older than `before` from a room's history cache. Call this after deleting them from the
+    /// database.
     ///
     /// # Errors
-    /// If there is no answer in time.
+    /// Fails if the room does not respond in time.
     pub async fn forget_messages(&self, cx: &Context, room: &Jid, before: LogId) -> Result<(), RequestError> {
         let forget = Element::new("forget-messages", ADMINISTRATION).attr("before", before.to_string());
         self.administer(cx, room, IqType::Set, &forget).await.map(|_| ())
     }
 
-    /// Changes the subject of a room, in the name of the room itself.
+    /// Sets a room's subject. The change is attributed to the room itself.
     ///
     /// # Errors
-    /// If there is no answer in time.
+    /// Fails if the room does not respond in time.
     pub async fn set_subject(&self, cx: &Context, room: &Jid, subject: &str) -> Result<(), RequestError> {
         let subject = Element::new("subject", ADMINISTRATION).text(subject);
         self.administer(cx, room, IqType::Set, &subject).await.map(|_| ())
     }
 
-    /// Has a room read itself from the database again, after an import. Its occupants stay.
+    /// Reloads a room from the database after an import, keeping its occupants.
     ///
     /// # Errors
-    /// If there is no answer in time.
+    /// Fails if the room does not respond in time.
     pub async fn reload(&self, cx: &Context, room: &Jid) -> Result<(), RequestError> {
         let reload = Element::new("reload", ADMINISTRATION);
         self.administer(cx, room, IqType::Set, &reload).await.map(|_| ())
@@ -84,7 +87,7 @@ impl Rooms {
 
 /// Parses a request in the private namespace.
 pub(crate) fn parse(payload: &Element) -> Result<IqRequest, StanzaError> {
-    let malformed = || bad_request("the request of the server is malformed");
+    let malformed = || bad_request("malformed administration request");
     match payload.name.as_str() {
         "create" => {
             let owner = payload.get("owner").and_then(|owner| owner.parse().ok());

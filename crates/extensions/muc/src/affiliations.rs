@@ -1,4 +1,4 @@
-//! Affiliations of users with a room (XEP-0045 §5.2), and reserved nicknames.
+//! Room affiliations (XEP-0045 §5.2) and reserved nicknames.
 
 use std::{collections::BTreeMap, iter::successors};
 
@@ -8,60 +8,62 @@ use storage::{RoomAffiliation, RoomListUsage};
 
 use crate::{nickname::Nickname, standing::is_within};
 
-/// Maximum number of affiliations of a room.
+/// Maximum number of affiliations per room.
 const ENTRIES_MAX: usize = 10_000;
-/// Maximum size of all affiliations of a room, in bytes. A running room has them in memory.
+/// Maximum total size of a room's affiliations, which stay in memory while the room is loaded.
 const BYTES_MAX: usize = 256 * 1024;
-/// Bans of users may take this fraction of the maximum even if the lists are full. So may bans of domains.
+/// User bans and domain bans may each use 1/N of the maximum, even if the list is otherwise full.
 const BANS_PART: usize = 4;
-/// Entries that no administrator has made may take this fraction of the maximum.
+/// Entries that were not granted by an admin may use 1/N of the maximum.
 const NOT_GRANTED_PART: usize = 2;
-/// The same for those of them at one domain.
+/// Entries that were not granted by an admin may use 1/N of the maximum for any one domain.
 const DOMAIN_PART: usize = 4;
 
 pub(crate) const LISTS: Limit = Limit {
     name: "muc_lists",
-    subject: "Affiliations of a room",
+    subject: "Room affiliations",
     unit: Unit::Bytes,
     bounds: &[
         ("room", Bound::Fixed(BYTES_MAX)),
         ("invited by members", Bound::Fixed(BYTES_MAX / NOT_GRANTED_PART)),
         (
-            "invited by members, of one domain",
+            "invited by members, per domain",
             Bound::Fixed(BYTES_MAX / DOMAIN_PART),
         ),
     ],
-    excess: "The change is refused. Bans of users and bans of domains each find a further quarter.",
+    excess: "The change is rejected. User bans and domain bans may each use an additional quarter.",
 };
 
-/// All affiliations of a room.
+/// A room's affiliations, both direct and inherited from groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Affiliations {
+    /// Direct affiliations, keyed by bare JID or domain.
     entries: BTreeMap<Jid, Affiliated>,
-    /// Size of all entries.
+    /// Total size of `entries`.
     bytes: usize,
-    /// Members of groups that have an affiliation. They have it as long as they are members.
+    /// Affiliations inherited from groups. Each lasts only as long as the group membership.
     by_groups: BTreeMap<Jid, Affiliated>,
 }
 
-/// Entry of one address.
+/// The affiliation and registration data of one user or domain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Affiliated {
     pub(crate) affiliation: Affiliation,
-    /// Nickname that only this user may have.
+    /// Nickname reserved for this user.
     pub(crate) nick: Option<Nickname>,
     pub(crate) reason: Option<String>,
-    /// Whether an owner or administrator has made the entry. Others do not beat the ban of a domain.
+    /// Whether an owner or admin created the entry. Only granted entries override a domain ban.
     pub(crate) is_granted: bool,
-    /// Whether the user has asked for the room's messages while absent.
+    /// Whether the user has opted in to receiving messages while absent.
     pub(crate) gets_messages: bool,
 }
 
 impl Affiliations {
-    /// Affiliation of a user, with or without a resource: the higher one of the user's own and that of a group, unless
-    /// the user is banned. A banned domain bans all users there and at its subdomains, unless an administrator has
-    /// decided otherwise. Nobody can ban the owners by a group: otherwise the creator of a room could keep out those
-    /// who administer all rooms.
+    /// Returns the effective affiliation for a bare or full JID.
+    ///
+    /// Unless the user is banned, this is the higher of the direct and the inherited affiliation. A domain ban covers
+    /// all users at that domain and its subdomains, except those an admin has exempted. Users who inherit ownership
+    /// from a group cannot be banned; otherwise a room's creator could lock out those who administer all rooms.
     pub(crate) fn of(&self, user: &Jid) -> Affiliation {
         let affiliation = |entry: &Affiliated| entry.affiliation;
         let own = self.get(user).map(affiliation);
@@ -75,30 +77,31 @@ impl Affiliations {
         own.max(by_group).unwrap_or_default()
     }
 
-    /// Whether an owner or administrator has chosen the affiliation of a user, directly or by a group.
+    /// Returns whether an owner or admin assigned the user's affiliation, directly or through a group.
     pub(crate) fn is_granted(&self, user: &Jid) -> bool {
         self.get(user).is_some_and(|entry| entry.is_granted) || self.by_groups.contains_key(user.bare_str())
     }
 
-    /// Addresses whose entries no owner or administrator has made.
+    /// Returns the JIDs whose entries were not created by an owner or admin.
     pub(crate) fn not_granted(&self) -> impl Iterator<Item = &Jid> {
         let entries = self.entries.iter().filter(|(_, entry)| !entry.is_granted);
         entries.map(|(address, _)| address)
     }
 
-    /// Whether a user owns the room as a member of a group.
+    /// Returns whether `user` inherits ownership of the room from a group.
     pub(crate) fn is_owner_by_group(&self, user: &Jid) -> bool {
         let by_group = self.by_groups.get(user.bare_str());
         by_group.is_some_and(|entry| entry.affiliation == Affiliation::Owner)
     }
 
-    /// Affiliation that a user has without groups.
+    /// Returns the user's direct affiliation, ignoring groups and domain bans.
     pub(crate) fn own(&self, user: &Jid) -> Affiliation {
         self.get(user).map_or(Affiliation::None, |entry| entry.affiliation)
     }
 
-    /// Whether a domain is banned. The nearest ban or exception, of the domain or of one above it, decides. Any other
-    /// entry of a domain is for a service there, and not for its users.
+    /// Returns whether `domain` is banned, according to the most specific ban or exemption for it or a parent domain.
+    ///
+    /// Any other affiliation held by a domain applies to the service at that JID, not to its users.
     fn is_banned(&self, domain: &str) -> bool {
         let mut entries =
             successors(Some(domain), |domain| parent(domain)).filter_map(|domain| self.entries.get(domain));
@@ -106,7 +109,7 @@ impl Affiliations {
         nearest.is_some_and(|entry| entry.affiliation == Affiliation::Outcast)
     }
 
-    /// Whether an entry has no effect, so that it need not be kept.
+    /// Returns whether an entry has no effect and can be dropped.
     fn is_void(&self, address: &Jid, entry: &Affiliated) -> bool {
         let above = match address.local() {
             Some(_) => Some(address.domain()),
@@ -115,40 +118,40 @@ impl Affiliations {
         let is_under_ban = above.is_some_and(|domain| self.is_banned(domain));
         let is_empty = entry.affiliation == Affiliation::None && entry.nick.is_none();
         match entry.is_granted {
-            // Under a ban, an empty entry is an exception from it.
+            // Under a domain ban, an empty entry acts as an exemption.
             true => is_empty && !is_under_ban,
             false => is_empty || is_under_ban && !self.by_groups.contains_key(address),
         }
     }
 
-    /// Entry of a user or a domain.
+    /// Returns the direct entry for a user or domain.
     pub(crate) fn get(&self, address: &Jid) -> Option<&Affiliated> {
         self.entries.get(address.bare_str())
     }
 
-    /// Nickname that is reserved for a user.
+    /// Returns the nickname reserved for `user`, if any.
     pub(crate) fn nick_of(&self, user: &Jid) -> Option<&Nickname> {
         self.get(user)?.nick.as_ref()
     }
 
-    /// Whether a user has asked for the room's messages while absent.
+    /// Returns whether `user` has opted in to receiving messages while absent.
     pub(crate) fn gets_messages(&self, user: &Jid) -> bool {
         self.get(user).is_some_and(|entry| entry.gets_messages)
     }
 
-    /// Users who have asked for the room's messages while absent. They may have lost the right to them.
+    /// Returns the users who opted in to receiving messages while absent. Some may no longer be allowed to.
     pub(crate) fn receivers(&self) -> impl Iterator<Item = &Jid> {
         let entries = self.entries.iter().filter(|(_, entry)| entry.gets_messages);
         entries.map(|(address, _)| address)
     }
 
-    /// Whether the same addresses are banned as in another state.
+    /// Returns whether `self` and `other` ban the same JIDs.
     pub(crate) fn has_same_bans(&self, other: &Self) -> bool {
         let [own, other] = [self, other].map(|all| all.list(Affiliation::Outcast).map(|(address, _)| address));
         own.eq(other)
     }
 
-    /// Whether a nickname, or one that looks like it, is reserved for somebody else.
+    /// Returns whether `nick`, or a nickname confusable with it, is reserved for anyone other than `user`.
     pub(crate) fn is_reserved(&self, nick: &Nickname, user: &Jid) -> bool {
         self.entries.iter().any(|(address, entry)| {
             let is_similar = entry.nick.as_ref().is_some_and(|reserved| reserved.looks_like(nick));
@@ -156,14 +159,14 @@ impl Affiliations {
         })
     }
 
-    /// Addresses that have this affiliation without groups, sorted.
+    /// Returns the direct entries with the given affiliation, sorted by JID.
     pub(crate) fn list(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &Affiliated)> {
         self.entries
             .iter()
             .filter(move |(_, entry)| entry.affiliation == affiliation)
     }
 
-    /// Whether there is space to replace the entry of an address by this one. A smaller entry always fits.
+    /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
     pub(crate) fn has_space(&self, address: &Jid, entry: &Affiliated) -> bool {
         let before = self.get(address);
         let (old, new) = (before.map_or(0, |old| size(address, old)), size(address, entry));
@@ -174,10 +177,11 @@ impl Affiliations {
             used.entries < (ENTRIES_MAX / part) as u64 && used.bytes + new as u64 <= (BYTES_MAX / part) as u64
         };
         let is_domain = |address: &Jid| address.local().is_none();
-        // An administrator has chosen the members of groups. Thousands of them may register.
+        // Group members count as granted, because an admin chose the group and thousands of them may register.
         let is_unchosen =
             |address: &Jid, entry: &Affiliated| !entry.is_granted && !self.by_groups.contains_key(address);
         let domain = address.registrable_domain();
+
         if new <= old || self.is_void(address, entry) {
             true
         } else if entry.affiliation == Affiliation::Outcast {
@@ -196,7 +200,7 @@ impl Affiliations {
         }
     }
 
-    /// Size of the entries, without the members of groups.
+    /// Returns the number and total size of the direct entries.
     pub(crate) fn usage(&self) -> RoomListUsage {
         RoomListUsage {
             entries: self.entries.len() as u64,
@@ -204,7 +208,7 @@ impl Affiliations {
         }
     }
 
-    /// Size of the bans.
+    /// Returns the number and total size of the bans.
     pub(crate) fn usage_of_bans(&self) -> RoomListUsage {
         self.usage_of(&|_, entry| is_ban(entry))
     }
@@ -218,7 +222,7 @@ impl Affiliations {
         usage
     }
 
-    /// Addresses with this affiliation, members of groups last.
+    /// Returns the entries with the given effective affiliation, direct entries first.
     pub(crate) fn list_with_groups(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &Affiliated)> {
         let others = self.by_groups.iter();
         let others = others.filter(move |(address, _)| !self.entries.contains_key(*address));
@@ -226,12 +230,12 @@ impl Affiliations {
         all.filter(move |(address, _)| self.of(address) == affiliation)
     }
 
-    /// Users who have an affiliation as members of groups.
+    /// Returns the users who inherit an affiliation from a group.
     pub(crate) fn group_members(&self) -> impl Iterator<Item = &Jid> {
         self.by_groups.keys()
     }
 
-    /// Replaces the affiliations of users as members of groups.
+    /// Replaces all inherited affiliations. A user who is in several groups gets the highest one.
     pub(crate) fn set_group_members(&mut self, rows: &[RoomAffiliation]) {
         self.by_groups.clear();
         for row in rows {
@@ -244,8 +248,9 @@ impl Affiliations {
         }
     }
 
-    /// Changes the entry of a bare JID or a domain. The ban of a domain removes the entries there that no administrator
-    /// has made. Its end removes its exceptions.
+    /// Sets the entry for a bare JID or domain.
+    ///
+    /// Banning a domain removes the entries under it that no admin granted. Lifting the ban removes its exemptions.
     pub(crate) fn set(&mut self, address: &Jid, entry: Affiliated) {
         let address = address.to_bare();
         self.take(&address);
@@ -270,7 +275,6 @@ impl Affiliations {
         self.entries.insert(address, entry);
     }
 
-    /// Removes one entry.
     fn take(&mut self, address: &Jid) {
         if let Some(entry) = self.entries.remove(address.bare_str()) {
             self.bytes -= size(address, &entry);
@@ -282,7 +286,7 @@ impl Affiliations {
         self.bytes = self.entries.iter().map(|(address, entry)| size(address, entry)).sum();
     }
 
-    /// Removes the entry of a deleted account, or all entries of a deleted domain.
+    /// Removes a deleted account's entry, or all entries at a deleted domain.
     pub(crate) fn forget(&mut self, address: &Jid) {
         match address.local() {
             Some(_) => {
@@ -296,11 +300,11 @@ impl Affiliations {
         }
     }
 
-    /// Reads the rows of a room. Rows that are not valid are left out.
+    /// Builds the affiliations from database rows, skipping invalid ones.
     pub(crate) fn from_rows(rows: Vec<RoomAffiliation>) -> Self {
         let entry = |row: RoomAffiliation| {
             let affiliation = Affiliation::parse(&row.affiliation)?;
-            // Earlier versions let anybody register, which left a member with a nickname and without a reason.
+            // Earlier versions let anyone self-register, which produced a member with a nickname but no reason.
             let may_be_registered = affiliation == Affiliation::Member && row.nick.is_some() && row.reason.is_none();
             let entry = Affiliated {
                 affiliation,
@@ -318,7 +322,7 @@ impl Affiliations {
         affiliations
     }
 
-    /// Differences to an earlier state, for the database: changed rows, and addresses of removed ones.
+    /// Returns the database changes relative to `before`: the rows to write and the JIDs to delete.
     pub(crate) fn changes_since(&self, before: &Self) -> (Vec<RoomAffiliation>, Vec<String>) {
         let changed = self
             .entries
@@ -343,7 +347,7 @@ impl Affiliations {
     }
 }
 
-/// The domain without its first label.
+/// Strips the first label from `domain`.
 fn parent(domain: &str) -> Option<&str> {
     domain.split_once('.').map(|(_, parent)| parent)
 }
@@ -352,14 +356,14 @@ fn is_ban(entry: &Affiliated) -> bool {
     entry.affiliation == Affiliation::Outcast
 }
 
-/// Size of an entry, in bytes.
+/// Returns the number of bytes that an entry counts against the size limits.
 fn size(address: &Jid, entry: &Affiliated) -> usize {
     let nick = entry.nick.as_ref().map_or(0, |nick| nick.as_str().len());
     address.bare_str().len() + nick + entry.reason.as_ref().map_or(0, String::len)
 }
 
 impl Affiliated {
-    /// An affiliation that an administrator gives, without a nickname or a reason.
+    /// Creates an admin-granted entry with no nickname or reason.
     pub(crate) fn new(affiliation: Affiliation) -> Self {
         Self {
             affiliation,
@@ -421,7 +425,7 @@ mod tests {
         assert_eq!(
             affiliations.entries.len(),
             1,
-            "there is no ban to make an exception from"
+            "an exemption without a ban should be dropped"
         );
     }
 

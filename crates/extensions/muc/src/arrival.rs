@@ -1,10 +1,10 @@
-//! Sessions that have moved to another node, because their clients have resumed the stream there (XEP-0198 §5).
+//! Preserves stanza order when a session moves to another node through stream resumption (XEP-0198 §5).
 //!
-//! The rooms are informed immediately, not only by the client's next stanza. Otherwise they would send everything to
-//! the former node, which forwards it. If that node stopped, the client would miss messages.
+//! Rooms are notified of the move immediately rather than by the client's next stanza. Otherwise they would keep
+//! routing through the previous node, and the client would miss messages if that node stopped.
 //!
-//! At that time, stanzas from the room may still be on their way through the former node. So the relay of the new node
-//! keeps later stanzas for the client, until the relay of the former node says that it has delivered everything.
+//! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
+//! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,21 +16,21 @@ use router::{Context, Session};
 
 use crate::Rooms;
 
-/// Time for the former node to deliver everything. Stanzas of a slower node may be overtaken by later ones.
+/// Time to wait for the previous node to finish delivering. After that, stanzas may be reordered.
 pub(crate) const ARRIVAL_MAX: Duration = Duration::from_secs(3);
-/// Stanzas that wait for one client. Further ones overtake them.
+/// Maximum number of stanzas buffered per session. Additional stanzas are delivered out of order.
 const STANZAS_MAX: usize = 1000;
-/// Their bytes.
+/// Maximum size of the stanzas buffered per session.
 const BYTES_MAX: usize = 1 << 20;
-/// Clients of which it is noted that their former nodes have delivered everything.
+/// Maximum number of confirmations kept for moves that this node has not heard of yet.
 const COMPLETE_MAX: usize = 1000;
-/// Namespace of the payloads that say more about the sender.
+/// Namespace of the markers that an arrival can carry.
 const NS: &str = "urn:hearth:room";
 const RECORDED: &str = "recorded";
 const DEPARTING: &str = "departing";
 
 impl Rooms {
-    /// Tells all rooms that a session is in that it has a record, and so [outlasts its node](crate::lasting).
+    /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::lasting).
     pub(crate) async fn announce_record(&self, cx: &Context, session: &Session) {
         let payload = Element::new(RECORDED, NS);
         for room in self.rooms_of(session) {
@@ -38,7 +38,7 @@ impl Rooms {
         }
     }
 
-    /// Tells all rooms that a session is in that it is on this node now.
+    /// Notifies a session's rooms that it has moved to this node.
     pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
         for room in self.rooms_of(session) {
             cx.send(arrival(&session.jid, room)).await;
@@ -46,40 +46,40 @@ impl Rooms {
     }
 }
 
-/// A stanza for a room that changes nothing but the node of its sender.
+/// Builds an arrival: an internal stanza whose only effect is to update the sender's node in the room.
 fn arrival(session: &Jid, room: Jid) -> Stanza {
     Stanza::presence(PresenceType::Probe).from(session.clone()).to(room)
 }
 
-/// Whether a stanza only says on which node its sender is.
+/// Returns whether `stanza` only announces which node its sender is on.
 pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Probe)
 }
 
-/// Whether an [arrival](is_arrival) says that its session has a record.
+/// Returns whether an [arrival](is_arrival) marks its session as stored in the database.
 pub(crate) fn is_recorded(stanza: &Stanza) -> bool {
     stanza.has(RECORDED, NS)
 }
 
-/// The stanza with which a node that stops asks the owner of a room to serve a remote occupant.
+/// Builds the stanza that a stopping node sends to hand a remote occupant over to the owner node.
 pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
     arrival(session, room.clone()).child(&Element::new(DEPARTING, NS))
 }
 
-/// Whether a stanza is a [`departure`].
+/// Returns whether `stanza` is a [`departure`].
 pub(crate) fn is_departure(stanza: &Stanza) -> bool {
     is_arrival(stanza) && stanza.has(DEPARTING, NS)
 }
 
-/// Clients that have just arrived on a node, as the relay of one room sees them.
+/// A relay's buffers for sessions that have just moved to this node.
 #[derive(Default)]
 pub(crate) struct Arrivals {
     waiting: BTreeMap<Jid, Waiting>,
-    /// Clients whose former nodes have delivered everything before this one learned of the arrival.
+    /// Sessions whose previous node finished delivering before this node learned of the move.
     complete: BTreeSet<Jid>,
 }
 
-/// Stanzas for one client, in order.
+/// Stanzas held back for one session, oldest first.
 #[derive(Default)]
 struct Waiting {
     stanzas: Vec<Stanza>,
@@ -87,7 +87,7 @@ struct Waiting {
 }
 
 impl Arrivals {
-    /// Lets further stanzas for a client wait. Returns false if its former node has delivered everything already.
+    /// Starts buffering stanzas for `session`. Returns `false` if its previous node has already finished delivering.
     pub(crate) fn begin(&mut self, session: &Jid) -> bool {
         if self.complete.remove(session) {
             return false;
@@ -96,7 +96,7 @@ impl Arrivals {
         true
     }
 
-    /// Keeps a stanza if it has to wait. Returns false if it can be delivered.
+    /// Buffers `stanza` if it must be held back. Returns `false` if the caller should deliver it now.
     pub(crate) fn keep(&mut self, session: &Jid, stanza: &Stanza) -> bool {
         let Some(waiting) = self.waiting.get_mut(session) else {
             return false;
@@ -110,7 +110,7 @@ impl Arrivals {
         true
     }
 
-    /// The former node of a client has delivered everything. Returns the stanzas that have waited for that.
+    /// Records that the session's previous node has finished delivering, and returns the buffered stanzas.
     pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
         if !self.waiting.contains_key(session) && self.complete.len() < COMPLETE_MAX {
             self.complete.insert(session.clone());
@@ -118,7 +118,7 @@ impl Arrivals {
         self.end(session)
     }
 
-    /// Returns the stanzas that wait for a client, which need not wait any more.
+    /// Stops buffering for `session` and returns the buffered stanzas.
     pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
         let waiting = self.waiting.remove(session);
         waiting.map(|waiting| waiting.stanzas).unwrap_or_default()
@@ -145,10 +145,10 @@ mod tests {
         assert_eq!(arrivals.complete(&carol).len(), 1);
         assert!(!arrivals.keep(&carol, &stanza));
 
-        // The two nodes may be heard in any order.
+        // The move and the confirmation come from different nodes and may arrive in either order.
         assert!(arrivals.complete(&dave).is_empty());
-        assert!(!arrivals.begin(&dave), "nothing is on its way");
-        assert!(arrivals.begin(&dave), "the next arrival is another one");
+        assert!(!arrivals.begin(&dave), "nothing is in flight");
+        assert!(arrivals.begin(&dave), "a confirmation applies to only one move");
         assert!(arrivals.end(&dave).is_empty());
     }
 

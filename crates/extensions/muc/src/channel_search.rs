@@ -1,4 +1,4 @@
-//! XEP-0433: Extended Channel Search. Users find public rooms by words in their names, descriptions and addresses.
+//! Extended Channel Search (XEP-0433): keyword search over the names, descriptions and JIDs of public rooms.
 
 use std::sync::Arc;
 
@@ -14,23 +14,23 @@ use storage::RoomService;
 
 use crate::{config::Config, service::Shared};
 
-/// Rooms in one answer.
+/// Maximum number of rooms per response.
 const RESULTS_MAX: usize = 50;
-/// Rooms that are read at once.
+/// Number of rooms fetched per database query.
 const PAGE_SIZE: u32 = 100;
-/// Rooms that are checked for one answer. The next page goes on after them.
+/// Maximum number of rooms scanned per request. The next page resumes where the scan stopped.
 const CHECKED_MAX: u32 = 500;
 /// Cost of one search against the sender's rate limit, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
 
-/// The rooms of one answer.
+/// One page of search results.
 struct Found {
     channels: Vec<Channel>,
-    /// Name of the last room that was checked; `None` if none was found and there are no more rooms.
+    /// Pagination cursor: the name of the last room scanned. `None` if the scan reached the end without a match.
     last: Option<String>,
 }
 
-/// Answers `<search/>` of a local user.
+/// Handles a `<search/>` request. Only local users may search.
 pub(crate) async fn answer(
     cx: &Context,
     shared: &Shared,
@@ -50,6 +50,7 @@ pub(crate) async fn answer(
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
     let max = page.as_ref().and_then(|page| page.max);
     let max = max.map_or(RESULTS_MAX, |max| RESULTS_MAX.min(max as usize));
+
     sender.add_cost(SEARCH_COST);
     let found = find(cx, &stored, service, &search, after, max).await?;
     let first = found.channels.first().and_then(|channel| channel.address.local());
@@ -63,7 +64,7 @@ pub(crate) async fn answer(
         .child(info.to_element()))
 }
 
-/// Checks the public rooms after the one with this name.
+/// Scans the public rooms whose names sort after `after`, returning up to `max` matches.
 async fn find(
     cx: &Context,
     stored: &RoomService,

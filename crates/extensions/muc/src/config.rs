@@ -1,4 +1,4 @@
-//! Configuration of a room (XEP-0045 §10). `fields` lists every setting, with its name in forms.
+//! Room configuration (XEP-0045 §10). The `fields` module maps each setting to its form field.
 
 mod fields;
 mod form;
@@ -11,50 +11,49 @@ pub(crate) use form::add_validation;
 
 use crate::{hats::Hats, settings::RoomDefaults};
 
-/// Configuration of a room. Its owners change it, and it holds until then.
+/// The settings of one room, managed by its owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Config {
-    /// Name for users.
+    /// Human-readable room name.
     pub(crate) title: String,
     pub(crate) description: String,
-    /// Language of the discussions, as in `xml:lang`.
+    /// Discussion language, as an `xml:lang` tag.
     pub(crate) language: String,
-    /// URI of a node with more about the room.
+    /// URI of an associated PubSub node.
     pub(crate) pubsub_node: String,
-    /// Whether the room is in the public list.
+    /// Whether the room is listed in the public directory.
     pub(crate) is_public: bool,
-    /// Whether the room stays when its last occupant has left.
+    /// Whether the room continues to exist after its last occupant leaves.
     pub(crate) is_persistent: bool,
-    /// Whether users outside of the room may list its occupants.
+    /// Whether non-occupants may list the occupants.
     pub(crate) lists_occupants: bool,
     pub(crate) is_password_protected: bool,
     pub(crate) password: String,
-    /// `None` if only the server limits the number of occupants.
+    /// Occupant limit, or `None` if only the server-wide limit applies.
     pub(crate) occupants_max: Option<u32>,
-    /// Occupants who see real addresses: `Anyone` or `Moderators`.
+    /// Occupants who can see real JIDs: either `Anyone` or `Moderators`.
     pub(crate) addresses_for: Audience,
-    /// Roles whose occupants the others see.
+    /// Roles whose presence is broadcast.
     pub(crate) visible_roles: BTreeSet<Role>,
-    /// Roles that may read the lists of members, administrators and owners.
+    /// Roles that may retrieve the member, admin and owner lists.
     pub(crate) list_roles: BTreeSet<Role>,
     pub(crate) is_members_only: bool,
-    /// Whether members may invite others to a room that is only for members.
+    /// Whether members may invite others to a members-only room.
     pub(crate) members_may_invite: bool,
     pub(crate) is_moderated: bool,
     /// Whether occupants without an affiliation have voice in a moderated room.
     pub(crate) has_default_voice: bool,
     pub(crate) visitors_may_request_voice: bool,
-    /// Minimum time between two requests for voice of one visitor.
+    /// Minimum interval between a visitor's voice requests.
     pub(crate) voice_request_interval_secs: u32,
-    /// Whether participants may change the subject.
     pub(crate) participants_may_change_subject: bool,
     /// Roles that may send private messages.
     pub(crate) private_messages_from: Audience,
-    /// To whom visitors may send private messages: `Anyone`, `Moderators` or `Nobody`.
+    /// Occupants who can receive private messages from visitors: `Anyone`, `Moderators` or `Nobody`.
     pub(crate) visitors_may_write_to: Audience,
-    /// Whether occupants may send requests to the clients of others.
+    /// Whether occupants may send IQs to each other.
     pub(crate) allows_queries: bool,
-    /// Whether the others see the status texts of visitors.
+    /// Whether visitors' status messages are broadcast.
     pub(crate) shows_visitor_status: bool,
     pub(crate) visitors_may_change_nickname: bool,
     pub(crate) allows_nickname_changes: bool,
@@ -62,21 +61,21 @@ pub(crate) struct Config {
     pub(crate) requires_reserved_nickname: bool,
     /// Whether users may register with the room.
     pub(crate) allows_registration: bool,
-    /// Maximum number of old messages for a new occupant.
+    /// Maximum number of history messages sent on join.
     pub(crate) history_max: u32,
-    /// Whether messages are archived. Otherwise they only remain for the history, for a short time.
+    /// Whether messages are archived. If not, they are retained only briefly, for the join history.
     pub(crate) is_archived: bool,
-    /// Minimum time between two messages of one user (XEP-0500); 0 if there is none.
+    /// Minimum interval between a user's messages (XEP-0500). Zero disables slow mode.
     pub(crate) slow_mode_secs: u32,
-    /// Titles of occupants. They are changed by commands, not by the form. Only a room that runs knows them.
+    /// Assigned hats, managed through ad hoc commands rather than the form. Loaded only for running rooms.
     pub(crate) hats: Hats,
 }
 
-/// Occupants who may do or see something.
+/// The set of roles that a permission applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Audience {
     Anyone,
-    /// Everybody with voice.
+    /// All occupants with voice.
     Participants,
     Moderators,
     Nobody,
@@ -89,7 +88,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Configuration of a new room, with these defaults.
+    /// Creates the initial configuration for a new room.
     pub(crate) fn of_new_room(defaults: &RoomDefaults) -> Self {
         let everybody = || BTreeSet::from([Role::Visitor, Role::Participant, Role::Moderator]);
         Self {
@@ -131,19 +130,18 @@ impl Config {
         }
     }
 
-    /// Whether every occupant sees the real addresses of the others.
+    /// Returns whether real JIDs are visible to all occupants.
     pub(crate) fn is_non_anonymous(&self) -> bool {
         self.addresses_for == Audience::Anyone
     }
 
-    /// The password, if one is needed.
+    /// Returns the password if one is required to join.
     pub(crate) fn required_password(&self) -> Option<&str> {
         self.is_password_protected.then_some(self.password.as_str())
     }
 }
 
 impl Audience {
-    /// Whether an occupant with this role belongs to the audience.
     pub(crate) fn includes(self, role: Role) -> bool {
         match self {
             Self::Anyone => role >= Role::Visitor,

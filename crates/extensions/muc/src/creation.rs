@@ -1,4 +1,4 @@
-//! Creation of rooms: who may create one, and under which address (XEP-0045 §10.1.1).
+//! Room creation: permissions, quotas and reserved room JIDs (XEP-0045 §10.1.1).
 
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError, xep::muc::Affiliation};
@@ -19,23 +19,23 @@ use crate::{
 
 pub(crate) const CREATED: Limit = Limit {
     name: "muc_created",
-    subject: "Rooms that one creator has made",
+    subject: "Rooms per creator",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Property("muc.rooms_per_creator"))],
     excess: "The room is not created.",
 };
 
-/// A new room.
+/// A room that has just been inserted into the database.
 pub(crate) struct Created {
     pub(crate) number: RoomNumber,
     pub(crate) state: RoomState,
 }
 
-/// Creates a room with its first owner. It is locked until the owner has configured it.
+/// Creates a room owned by `creator`. The room is locked until it is configured.
 ///
 /// # Errors
-/// `not-allowed` if the user may not create rooms, `gone` if the address is reserved, `resource-constraint` if the user
-/// has created too many rooms.
+/// Returns `not-allowed` if the user may not create rooms, `gone` if the room JID is reserved, and
+/// `resource-constraint` if the user has created too many rooms.
 pub(crate) async fn create(
     cx: &Context,
     shared: &Shared,
@@ -47,7 +47,7 @@ pub(crate) async fn create(
     let is_admin = is_administrator(cx, service.host, creator).await?;
     let account = cx.find_account(&creator.to_bare()).await;
     let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
-    // A guest has a new JID at each login, so no quota would hold it.
+    // Guests get a new JID at each login and would evade any quota, so they do not count as local users.
     let account = account.filter(|account| !account.is_anonymous);
     let further = cx.hosts().room_services();
     let may_create = match settings.creation {
@@ -67,17 +67,19 @@ pub(crate) async fn create(
             "you may not create rooms here",
         ));
     }
+
     check_address(cx, service.clone(), address, creator, &settings).await?;
     cx.check_new_room(creator, address).await?;
     if is_admin {
         return add(cx, service, address, creator, &settings).await;
     }
+
     check_quota(cx, creator, 1, &settings).await?;
     if let Some(account) = &account {
         cx.count_room_if_young(account).await?;
     }
     let created = add(cx, service, address, creator, &settings).await?;
-    // The user may have created others at the same time.
+    // Check again, since the user may have created other rooms concurrently.
     if let Err(error) = check_quota(cx, creator, 0, &settings).await {
         take_back(cx, &created).await;
         return Err(error);
@@ -94,15 +96,15 @@ async fn take_back(cx: &Context, created: &Created) {
         .destroy(created.number, false, None)
         .await
     {
-        // It is a temporary room without occupants, and those are deleted from time to time.
+        // The periodic cleanup deletes empty temporary rooms.
         tracing::warn!(
             target: "muc", room = %created.state.address, %error,
-            "could not delete a new room; it is deleted later"
+            "failed to delete new room; it will be cleaned up later"
         );
     }
 }
 
-/// Whether a user, or all of the user's domain, may create rooms whatever the rule for others is.
+/// Returns whether `user` or the user's domain may create rooms regardless of the creation policy.
 fn is_listed(user: &Jid, settings: &Settings) -> bool {
     let is_of = |listed: &Jid| match listed.local() {
         Some(_) => *listed == user.to_bare(),
@@ -112,11 +114,10 @@ fn is_listed(user: &Jid, settings: &Settings) -> bool {
     listed.any(|listed| is_of(&listed))
 }
 
-/// Creates a room for an administrator of the server, who names its first owner. The owner may have any number of
-/// rooms, and the address may be reserved.
+/// Creates a room for `owner` at a server administrator's request, bypassing the quota and any JID reservation.
 ///
 /// # Errors
-/// `conflict` if the room exists.
+/// Returns `conflict` if the room exists.
 pub(crate) async fn create_for(
     cx: &Context,
     shared: &Shared,
@@ -128,7 +129,7 @@ pub(crate) async fn create_for(
     add(cx, service, address, owner, &settings).await
 }
 
-/// Adds a room that is not open yet to the database.
+/// Inserts a locked room into the database.
 async fn add(
     cx: &Context,
     service: RoomService,
@@ -141,6 +142,7 @@ async fn add(
     let config = Config::of_new_room(&settings.defaults);
     let mut state = RoomState::new(address.clone(), config, affiliations);
     state.is_locked = true;
+
     let name = address.local().unwrap_or_default();
     let rooms = cx
         .storage()
@@ -150,11 +152,11 @@ async fn add(
         .create(service, name, owner.bare_str(), &persist::stored_config(&state))
         .await;
     let created = created.map_err(|error| cx.unavailable("creating a room", &error))?;
-    let number = created.ok_or_else(|| StanzaError::with_text(Condition::Conflict, "the room exists already"))?;
+    let number = created.ok_or_else(|| StanzaError::with_text(Condition::Conflict, "the room already exists"))?;
     Ok(Created { number, state })
 }
 
-/// Whether a user administers the whole server, or the host.
+/// Returns whether `user` administers the whole server or `host`.
 pub(crate) async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> Result<bool, StanzaError> {
     let account = cx.find_account(&user.to_bare()).await;
     let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
@@ -170,8 +172,8 @@ pub(crate) async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> 
     })
 }
 
-/// The address of a destroyed room is reserved for its owners for some time. Otherwise a stranger could take the place
-/// of a room that users trust.
+/// Checks that the room JID is available to `creator`. A destroyed room's JID stays reserved for its former owners for
+/// a while, so that a stranger cannot impersonate a room that users trust.
 async fn check_address(
     cx: &Context,
     service: RoomService,
@@ -189,6 +191,7 @@ async fn check_address(
     else {
         return Ok(());
     };
+
     let reserved_until = storage::later(destroyed.at, storage::days(settings.reserved_days));
     let is_over = cx.storage().clock().content_time() >= reserved_until;
     if is_over || state.affiliations.of(creator) == Affiliation::Owner {
@@ -201,11 +204,11 @@ async fn check_address(
     Err(StanzaError::with_text(Condition::Gone, text))
 }
 
-/// Checks whether a user may have created this number of rooms more. Rooms that belong to others now count, too:
-/// otherwise anybody could create any number and give them away.
+/// Checks that `creator` would be within quota after creating `more` rooms. Rooms that have since changed owner still
+/// count; otherwise the quota could be evaded by giving rooms away.
 async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings) -> Result<(), StanzaError> {
     let rooms = cx.storage().rooms();
-    // Another server can invent creators.
+    // Count remote creators by domain, because a remote server can make up any number of JIDs.
     let created = match counts_by_domain(cx, creator) && !is_listed(creator, settings) {
         true => rooms.count_created_at(cx.trust_policy().origin(creator)).await,
         false => rooms.count_created(creator.bare_str()).await,
@@ -218,6 +221,6 @@ async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings
     cx.note_excess(creator, &CREATED);
     Err(StanzaError::with_text(
         Condition::ResourceConstraint,
-        "you have created too many rooms; one of them must be destroyed before you create another",
+        "you have created too many rooms; one must be destroyed before you can create another",
     ))
 }

@@ -1,4 +1,4 @@
-//! Requests to the domain of the rooms: what the service can do, and the list of public rooms (XEP-0045 §6.1–§6.3).
+//! Requests addressed to the MUC service itself: feature discovery and the public room directory (XEP-0045 §6.1–§6.3).
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ use storage::{RoomList, RoomServiceConfig};
 
 use crate::{channel_search, lookups::list_bytes_max, service::Shared};
 
-/// Rooms in one answer.
+/// Maximum number of rooms per response.
 const ROOMS_MAX: u32 = 200;
 
 /// XEP-0307: Unique Room Names for Multi-User Chat.
 const UNIQUE: &str = "http://jabber.org/protocol/muc#unique";
 
-/// Features of the service.
+/// Features that the MUC service advertises.
 const FEATURES: [&str; 12] = [
     ns::MUC,
     "http://jabber.org/protocol/muc#stable_id",
@@ -37,7 +37,7 @@ const FEATURES: [&str; 12] = [
     OFFLINE_FEATURE,
 ];
 
-/// Handles a stanza for the domain itself.
+/// Handles a stanza addressed to the service domain.
 pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
     let Kind::Iq(kind @ (IqType::Get | IqType::Set)) = flow.stanza.kind else {
         return match flow.stanza.kind {
@@ -52,6 +52,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     if payload.get("node").is_some() {
         return Err(Condition::ItemNotFound.into());
     }
+
     let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
         ("query", ns::DISCO_INFO, IqType::Get) => Some(info(cx, shared, &service)),
@@ -69,7 +70,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     Ok(())
 }
 
-/// Name of a service for users. The main one has no `config`.
+/// Returns a service's display name. `config` is `None` for a host's main service.
 pub(crate) fn title(config: Option<&RoomServiceConfig>) -> &str {
     let own = config.map(|config| config.title.as_str());
     own.filter(|title| !title.is_empty()).unwrap_or("Chat rooms")
@@ -88,7 +89,7 @@ fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
     info.to_element()
 }
 
-/// The public rooms, sorted by name.
+/// Returns one page of public rooms, sorted by name.
 async fn rooms(
     cx: &Context,
     shared: &Shared,
@@ -99,14 +100,15 @@ async fn rooms(
     let stored = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
-    // Some clients name the whole address.
+    // Some clients send the room's JID as the cursor instead of its name.
     let name = after
         .strip_suffix(service.domain())
         .and_then(|name| name.strip_suffix('@'));
     let after = name.unwrap_or(after);
     let max = page.as_ref().and_then(|page| page.max);
     let max = max.map_or(ROOMS_MAX, |max| max.min(ROOMS_MAX));
-    // One more room tells whether there is another page.
+
+    // Fetch one extra room to detect whether there is another page.
     let list = cx
         .storage()
         .rooms()
@@ -124,6 +126,7 @@ async fn rooms(
     });
     let mut items: Vec<Item> = items.collect();
     shorten(&mut items, bytes_max);
+
     let name = |item: &Item| item.jid.local().unwrap_or_default().to_owned();
     let info = PageInfo {
         first: items.first().map(|item| (name(item), None)),
@@ -134,7 +137,7 @@ async fn rooms(
     Ok(Items { node: None, items }.to_element().children_from(set))
 }
 
-/// Removes the items at the end of a list that would make it longer than this.
+/// Truncates `items` so that their serialized size does not exceed `bytes_max`.
 pub(crate) fn shorten(items: &mut Vec<Item>, bytes_max: usize) {
     let mut bytes = 0;
     items.retain(|item| {

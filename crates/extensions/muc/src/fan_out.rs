@@ -1,4 +1,5 @@
-//! Distributes the effects of a request over the nodes: one message for each, with its stanzas and what it has to know.
+//! Turns the effects of a request into per-node updates, each with the stanzas to deliver and the changes to that
+//! node's record.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,35 +14,36 @@ use crate::{
     wire::{Delivery, Knowledge, SessionRecord, Update},
 };
 
-/// Size of an update from which the rest goes into another one, in bytes.
+/// Size at which an update is split.
 pub(crate) const UPDATE_BYTES: usize = 200_000;
 
-/// A request, as the nodes have to learn of it.
+/// A room state transition that must be propagated to the nodes.
 pub(crate) struct FanOut<'a> {
     pub(crate) before: &'a RoomState,
     pub(crate) after: &'a RoomState,
     /// Sequence number of the change.
     pub(crate) sequence: i64,
-    /// Recent messages to everybody, for nodes that did not know the room before.
+    /// Origins of recent groupchat messages, for nodes that need a full record.
     pub(crate) messages: &'a VecDeque<Origin>,
-    /// The messages that the change has sent to everybody.
+    /// Origins of the groupchat messages broadcast by this change.
     pub(crate) new_messages: &'a [Origin],
-    /// Node for addresses that are not in the room.
+    /// Node that delivers to recipients who are not in the room.
     pub(crate) node: u64,
 }
 
 impl FanOut<'_> {
-    /// Updates for each node, in order.
+    /// Returns the updates for each node, in the order in which they must be sent.
     pub(crate) fn updates(&self, notifications: Vec<Notification>) -> BTreeMap<u64, Vec<Update>> {
         let (before, after) = (self.before.occupants.nodes(), self.after.occupants.nodes());
         let changed = self.after.occupants.changes_since(&self.before.occupants);
         let sees_others = self.before.config.visible_roles != self.after.config.visible_roles;
         let mut deliveries = self.deliveries(notifications, &after);
+
         let mut updates = BTreeMap::new();
         for node in &before | &after {
             let stanzas = deliveries.remove(&node).unwrap_or_default();
             let changes = (before.contains(&node) && !sees_others).then(|| self.changes_for(node, &changed));
-            // Many changes go into several updates, as everything does that a node has to know.
+            // If the delta is too large for one update, send the full record instead, which can be split.
             let node_updates = match changes.filter(|changes| changes.size() <= UPDATE_BYTES) {
                 Some(changes) => pack(changes, stanzas),
                 None => full_updates(&self.record_of(node), stanzas),
@@ -53,13 +55,14 @@ impl FanOut<'_> {
         updates
     }
 
+    /// Groups notifications by the node that delivers them.
     fn deliveries(&self, notifications: Vec<Notification>, nodes: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Delivery>> {
         let mut deliveries: BTreeMap<u64, Vec<Delivery>> = BTreeMap::new();
         for Notification { stanza, to, initiator } in notifications {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
                 Recipients::Everybody => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
-                // One node has to see all copies of a private message, so that the account stores it once.
+                // Route all copies of a private message through one node, so that the account stores it only once.
                 Recipients::These(to) if initiator.is_some() && self.has_several_nodes(&to) => {
                     by_node.insert(self.node, to);
                 }
@@ -85,13 +88,13 @@ impl FanOut<'_> {
             .any(|pair| self.node_of(&pair[0]) != self.node_of(&pair[1]))
     }
 
-    /// Node of an address, which may have just left the room, or may not be in it.
+    /// Returns the node that delivers to `jid`, which may have just left the room or never joined it.
     fn node_of(&self, jid: &Jid) -> u64 {
         let node = self.after.occupants.node_of(jid);
         node.or_else(|| self.before.occupants.node_of(jid)).unwrap_or(self.node)
     }
 
-    /// Changes by the request, for a node that knows the room. `changed` has the occupants that are not as they were.
+    /// Computes the delta for a node that already has a record, given the occupants that changed.
     fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> Knowledge {
         let mut changes = Knowledge {
             messages: self.new_messages.to_vec(),
@@ -116,12 +119,12 @@ impl FanOut<'_> {
         changes
     }
 
-    /// Whether a session is in the room after the request, and on this node.
+    /// Returns whether `session` is still in the room and on `node` after the change.
     fn is_on(&self, session: &OccupantSession, node: u64) -> bool {
         self.after.occupants.node_of(&session.jid) == Some(node)
     }
 
-    /// Everything that a node has to know.
+    /// Builds the full record for `node`.
     pub(crate) fn record_of(&self, node: u64) -> Record {
         let occupants = &self.after.occupants;
         let visible = occupants.iter().filter(|occupant| self.after.is_visible(occupant.role));
@@ -139,7 +142,7 @@ impl FanOut<'_> {
         }
     }
 
-    /// An occupant's sessions on one node, for the record of that node.
+    /// Returns records for the occupant's sessions on `node`.
     fn session_records(&self, occupant: &Occupant, node: u64) -> Vec<SessionRecord> {
         let sessions = occupant.sessions.iter().filter(|session| session.node == node);
         let affiliation = self.after.affiliations.of(&occupant.user);
@@ -158,7 +161,7 @@ impl FanOut<'_> {
     }
 }
 
-/// Updates for a node that forgets what it knew of the room.
+/// Builds updates that replace a node's record entirely.
 pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Update> {
     let mut parts: Vec<Knowledge> = record.report().into_iter().map(|part| part.knowledge).collect();
     let last = parts.pop().unwrap_or_default();
@@ -170,7 +173,7 @@ pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Up
     updates
 }
 
-/// Splits stanzas into updates of a moderate size. The first one has the knowledge. There is at least one.
+/// Packs deliveries into one or more updates of bounded size. The first update carries the record delta.
 fn pack(knowledge: Knowledge, deliveries: Vec<Delivery>) -> Vec<Update> {
     let mut bytes = knowledge.size();
     let mut updates = vec![Update {
@@ -192,7 +195,7 @@ fn pack(knowledge: Knowledge, deliveries: Vec<Delivery>) -> Vec<Update> {
     updates
 }
 
-/// Splits a delivery with very many recipients.
+/// Splits a delivery whose recipient list is too large for one update.
 fn split(Delivery { stanza, to, initiator }: Delivery) -> Vec<Delivery> {
     let mut parts = vec![Vec::new()];
     let mut bytes = 0;
@@ -202,7 +205,7 @@ fn split(Delivery { stanza, to, initiator }: Delivery) -> Vec<Delivery> {
             bytes = jid.as_str().len();
             parts.push(Vec::new());
         }
-        parts.last_mut().expect("there is at least one").push(jid);
+        parts.last_mut().expect("parts is never empty").push(jid);
     }
     let part = |to| Delivery {
         stanza: stanza.clone(),

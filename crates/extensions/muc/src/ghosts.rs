@@ -1,31 +1,31 @@
-//! Occupants of other servers who have gone without a word (XEP-0045 §18.1.2, "ghost users").
+//! Detects "ghost users": remote occupants who disappeared without leaving the room (XEP-0045 §18.1.2).
 //!
-//! Servers give the same errors for a client that is gone, for a sender whom it has blocked, and for a full mailbox. So
-//! an error for another occupant's stanza proves nothing: that occupant may have provoked it. The room then sends a
-//! probe in its own name, and believes the answer to that.
+//! Servers return the same errors for a disconnected client, a blocked sender and a full offline queue. The bounce of
+//! another occupant's stanza therefore proves nothing, since that occupant may have provoked it. In that case the room
+//! sends its own probe and acts only if the probe bounces.
 
 use protocol::{Condition, Jid, MessageType, Stanza, StanzaError, sasl::scram::Hash};
 
-/// Bytes of the id of a probe. It is written in hexadecimal.
+/// Length of a probe ID before hex encoding.
 const PROBE_ID_BYTES: usize = 12;
 
-/// What an error says about a client.
+/// The conclusion drawn from a bounce.
 pub(crate) enum Verdict {
     Stays,
     Gone,
-    /// A [`probe`] will tell.
+    /// Inconclusive; the room should send a [`probe`].
     Unknown,
 }
 
-/// Judges an error from the address of a client on another server. `key` is the secret of the service.
+/// Determines whether a bounce shows that a remote client is gone. `key` is the MUC service's secret.
 pub(crate) fn judge(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Verdict {
     let Some(error) = StanzaError::of(stanza).filter(|error| !router::is_in_doubt(error)) else {
         return Verdict::Stays;
     };
     match error.condition {
-        // The whole server is out of reach, whoever writes. The stanza has waited for it for minutes.
+        // The remote server is unreachable for every sender, and the stanza has already been queued for minutes.
         Condition::RemoteServerNotFound | Condition::RemoteServerTimeout => Verdict::Gone,
-        // Most servers use `service-unavailable` (RFC 6121 §8.5.3.2), which is not in the list of the XEP.
+        // Most servers use `service-unavailable` (RFC 6121 §8.5.3.2), although the XEP does not list it.
         Condition::Gone
         | Condition::ItemNotFound
         | Condition::JidMalformed
@@ -34,20 +34,21 @@ pub(crate) fn judge(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Ve
         | Condition::ServiceUnavailable => match stanza.to.as_ref().and_then(Jid::resource) {
             Some(_) => Verdict::Unknown,
             None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Verdict::Gone,
-            // It may answer an invitation. Another probe would never end with a server that drops ids.
+            // Possibly a bounced invitation. Probing again would loop forever if the remote server drops IDs.
             None => Verdict::Stays,
         },
         _ => Verdict::Stays,
     }
 }
 
-/// An empty message. Clients do not show it, and a server returns it if the client is gone (RFC 6121 §8.5.3.2.1).
+/// Builds an empty groupchat message, which clients do not display and servers bounce if the client is gone (RFC 6121
+/// §8.5.3.2.1).
 pub(crate) fn probe(key: &[u8], room: &Jid, client: &Jid) -> Stanza {
     let message = Stanza::message(MessageType::Groupchat).from(room.clone());
     message.id(&probe_id(key, room, client))
 }
 
-/// An id that no occupant can give to a stanza.
+/// Derives an ID that occupants cannot forge.
 fn probe_id(key: &[u8], room: &Jid, client: &Jid) -> String {
     let parts = [b"probe\0", room.as_str().as_bytes(), b"\0", client.as_str().as_bytes()];
     data_encoding::HEXLOWER.encode(&Hash::Sha256.hmac(key, &parts)[..PROBE_ID_BYTES])

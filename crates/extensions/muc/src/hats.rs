@@ -1,32 +1,33 @@
-//! XEP-0317: Hats. Titles that a room gives to users, such as "Teacher".
+//! Hats (XEP-0317): titles such as "Teacher" that a room assigns to users.
 
 use std::collections::BTreeSet;
 
 use protocol::{Element, Jid, ns};
 use storage::{RoomHat, RoomListUsage};
 
-/// Maximum number of hats that one user has. Everybody in the room gets them with each presence.
+/// Maximum number of hats per user. They are included in every presence broadcast.
 const PER_USER_MAX: usize = 10;
-/// Maximum size of all hats of a room in bytes.
+/// Maximum total size of a room's hats.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// A hat of one user.
+/// A hat assigned to a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hat {
-    /// Real address, without a resource.
+    /// The wearer's real bare JID.
     pub(crate) user: Jid,
-    /// Identifies the hat. It has no white space.
+    /// Identifies the hat. Contains no whitespace.
     pub(crate) uri: String,
-    /// Text for users.
+    /// Human-readable name.
     pub(crate) title: String,
 }
 
-/// All hats of a room. Those of one user are in the order in which they were given.
+/// All hats assigned in a room. Each user's hats are kept in assignment order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Hats(Vec<Hat>);
 
 impl Hats {
-    /// Gives a hat, or changes its title for this user. Returns false if there would be too many.
+    /// Assigns a hat, or updates its title for this user. Returns `false` if that exceeds a limit, in which case the
+    /// caller must discard the modified state.
     pub(crate) fn give(&mut self, hat: Hat) -> bool {
         self.take(&hat.user, &hat.uri);
         self.0.push(hat);
@@ -35,14 +36,14 @@ impl Hats {
         of_user.count() <= PER_USER_MAX && self.0.iter().map(Hat::size).sum::<usize>() <= BYTES_MAX
     }
 
-    /// Takes a hat from a user. Returns false if the user does not have it.
+    /// Removes a hat from `user`. Returns `false` if the user does not have it.
     pub(crate) fn take(&mut self, user: &Jid, uri: &str) -> bool {
         let before = self.0.len();
         self.0.retain(|hat| hat.user != *user || hat.uri != uri);
         self.0.len() < before
     }
 
-    /// Removes the hats of a deleted account, or of a deleted domain.
+    /// Removes all hats that belong to a deleted account or domain.
     pub(crate) fn forget(&mut self, address: &Jid) {
         self.0.retain(|hat| match address.local() {
             Some(_) => hat.user.as_str() != address.bare_str(),
@@ -50,13 +51,13 @@ impl Hats {
         });
     }
 
-    /// Title of a hat that somebody has.
+    /// Returns the title of a hat that is already assigned to some user.
     pub(crate) fn title(&self, uri: &str) -> Option<&str> {
         let hat = self.0.iter().rev().find(|hat| hat.uri == uri);
         hat.map(|hat| hat.title.as_str())
     }
 
-    /// Size of all hats.
+    /// Returns the number and total size of the hats.
     pub(crate) fn usage(&self) -> RoomListUsage {
         RoomListUsage {
             entries: self.0.len() as u64,
@@ -64,12 +65,11 @@ impl Hats {
         }
     }
 
-    /// Whether nobody has a hat.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The hats of a user for presence; `None` if there are none.
+    /// Builds the `<hats/>` element for a user's presence, or returns `None` if the user has no hats.
     pub(crate) fn of(&self, user: &Jid) -> Option<Element> {
         let hats = self.list(user).map(|hat| {
             Element::new("hat", ns::HATS)
@@ -84,7 +84,7 @@ impl Hats {
         self.0.iter().filter(move |hat| hat.user == *user)
     }
 
-    /// Reads the rows of a room. Rows that make no sense are left out.
+    /// Builds the list from database rows, skipping invalid ones.
     pub(crate) fn from_rows(rows: Vec<RoomHat>) -> Self {
         let hat = |RoomHat { jid, uri, title }| {
             let user = jid.parse().ok()?;
@@ -93,7 +93,7 @@ impl Hats {
         Self(rows.into_iter().filter_map(hat).collect())
     }
 
-    /// Differences to an earlier state, for the database: users whose hats have changed, and all hats of these users.
+    /// Returns the database changes relative to `before`: the users whose hats changed, and all their current hats.
     pub(crate) fn changes_since(&self, before: &Self) -> (Vec<String>, Vec<RoomHat>) {
         let users: BTreeSet<&Jid> = self.0.iter().chain(&before.0).map(|hat| &hat.user).collect();
         let changed = users.into_iter().filter(|user| !self.list(user).eq(before.list(user)));
@@ -105,7 +105,7 @@ impl Hats {
 }
 
 impl Hat {
-    /// Approximate size in bytes.
+    /// Returns the approximate size in bytes.
     fn size(&self) -> usize {
         self.user.as_str().len() + self.uri.len() + self.title.len()
     }

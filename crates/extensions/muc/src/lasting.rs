@@ -1,8 +1,8 @@
-//! Lasting occupants: those who stay in a room when their node ends. These are the occupants at other servers and
-//! components, and the sessions of this server that have a record in the database, because they may sleep.
+//! Persistence for *durable* occupants, which stay in a room when their node goes down.
 //!
-//! The owner of a room keeps them in the database, and the next owner restores them. A room with remote occupants also
-//! stores the nicknames of all others. So it can tell them who has vanished in a crash.
+//! Occupants at remote servers and components are durable, as are local sessions that are stored in the database
+//! because they may hibernate. The owner node writes them to the database, and its successor restores them. A room with
+//! remote occupants also stores every other occupant's nickname, so that it can report who was lost in a crash.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,37 +24,37 @@ use crate::{
     wire::SessionRecord,
 };
 
-/// Time for which a session that was lost with its node stays in the room. Another node adopts it within seconds.
+/// Time that a session stays in the room after losing its node. A peer normally adopts it within seconds.
 pub(crate) const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval for storing the presence of remote occupants whose nickname and role are as they were.
+/// Interval at which presence-only changes of remote occupants are written.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The lasting occupants of one room, and the state of their rows.
+/// Tracks a room's durable occupants and keeps their database rows in sync.
 #[derive(Default)]
 pub(crate) struct Lasting {
-    /// Sessions of this server among them.
+    /// Local sessions that are durable.
     local: BTreeSet<Jid>,
-    /// Those that were added since the last comparison with the rows.
+    /// Sessions added to `local` since the last diff.
     added: BTreeSet<Jid>,
-    /// Those that no node has now, with the time at which they leave.
+    /// Sessions awaiting adoption, with the deadline after which they are removed.
     awaited: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
     number: Option<RoomNumber>,
-    /// Sessions that may have a row. `None` if its content is not known.
+    /// Sessions that may have a row, with its contents if known.
     rows: BTreeMap<Jid, Option<Row>>,
-    /// Whether all sessions have rows, because the room has remote occupants or has just had some.
+    /// Whether every session has a row, because the room has or recently had remote occupants.
     has_all_rows: bool,
-    /// The write under way. There is one at a time.
+    /// The write in flight. Writes never overlap.
     writing: Option<Writing>,
-    /// The occupants as they were last compared with the rows.
+    /// Snapshot of the occupants at the last diff. `None` forces a full diff.
     compared: Option<Arc<Occupants>>,
-    /// Time from which the presence of remote occupants is compared, too. `None`: at once.
+    /// Time of the next diff that includes remote occupants' presence. `None` means immediately.
     presence_due: Option<Instant>,
-    /// Password of the room when the occupants were last compared with the rows.
+    /// The room password at the last diff.
     password: Option<String>,
 }
 
-/// Content of a row.
+/// In-memory copy of a database row.
 struct Row {
     occupant: Arc<Occupant>,
     affiliation: Affiliation,
@@ -63,23 +63,24 @@ struct Row {
 
 struct Writing {
     done: oneshot::Receiver<()>,
-    /// `None` for a row that is deleted.
+    /// The rows being written. `None` marks a deletion.
     rows: Vec<(Jid, Option<Row>)>,
 }
 
-/// A session as the former owner of the room has stored it.
+/// A session stored by the previous owner node.
 pub(crate) struct StoredSession {
     pub(crate) session: SessionRecord,
     pub(crate) is_lasting: bool,
 }
 
-/// Whether an occupant is at another server or at a component.
+/// Returns whether `session` belongs to a remote server or a component.
 pub(crate) fn is_remote(cx: &Context, session: &Jid) -> bool {
     !cx.hosts().contains(session.domain())
 }
 
-/// Digest of the password that a room asks for. It is the ID of the presence in each row, so that a row admits its session
-/// only while the password is the same.
+/// Returns a digest of the room password, if one is required.
+///
+/// Each row stores the digest as its presence ID, so that a session is restored only if the password is unchanged.
 pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
     let password = state.config.required_password()?;
     let digest = Hash::Sha256.hmac(password.as_bytes(), &[state.address.as_str().as_bytes()]);
@@ -87,7 +88,7 @@ pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
 }
 
 impl Lasting {
-    /// Continues with the rows of a former owner.
+    /// Initializes the tracker from the rows left by the previous owner node.
     pub(crate) fn resume(cx: &Context, number: Option<RoomNumber>, stored: &[StoredSession]) -> Self {
         let lasting = stored.iter().filter(|stored| stored.is_lasting);
         let sessions = lasting.map(|stored| stored.session.jid.clone());
@@ -99,14 +100,15 @@ impl Lasting {
         }
     }
 
-    /// Notes that a session in the room has a record.
+    /// Marks a local session as durable.
     pub(crate) fn add_session(&mut self, session: &Jid) {
         if self.local.insert(session.clone()) {
             self.added.insert(session.clone());
         }
     }
 
-    /// Begins to wait for the adoption of a lost session. Returns false if it has no record, and so will not come.
+    /// Starts the adoption timeout for a session that lost its node. Returns `false` if the session is not durable and
+    /// so will never be adopted.
     pub(crate) fn begin_waiting(&mut self, session: &Jid) -> bool {
         let is_lasting = self.local.contains(session);
         if is_lasting {
@@ -116,24 +118,24 @@ impl Lasting {
         is_lasting
     }
 
-    /// Notes that a node has a session. Returns whether the room has waited for that.
+    /// Cancels the session's adoption timeout. Returns whether one was running.
     pub(crate) fn end_waiting(&mut self, session: &Jid) -> bool {
         self.awaited.remove(session).is_some()
     }
 
-    /// Takes the sessions that no node has adopted in time.
+    /// Removes and returns the sessions whose adoption timeout has expired.
     pub(crate) fn take_overdue(&mut self) -> Vec<Jid> {
         let now = Instant::now();
         let overdue = self.awaited.extract_if(.., |_, until| *until <= now);
         overdue.map(|(session, _)| session).collect()
     }
 
-    /// Lets the next comparison include the presence of remote occupants.
+    /// Forces the next diff to include remote occupants' presence.
     pub(crate) fn include_presence(&mut self) {
         self.presence_due = None;
     }
 
-    /// Begins to write what has changed, unless a write is under way.
+    /// Diffs the occupants against their rows and starts writing the changes, unless a write is already in flight.
     pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomNumber, state: &RoomState) {
         if self.number.replace(room) != Some(room) {
             (self.rows, self.writing, self.compared) = (BTreeMap::new(), None, None);
@@ -143,6 +145,7 @@ impl Lasting {
             (self.password, self.compared) = (password.map(str::to_owned), None);
             self.rows.values_mut().for_each(|row| *row = None);
         }
+
         let is_due = self.presence_due.is_none_or(|due| due <= Instant::now());
         let is_compared = (self.compared.as_ref()).is_some_and(|compared| Arc::ptr_eq(compared, &state.occupants));
         if self.writing.is_some() || is_compared && self.added.is_empty() && !is_due {
@@ -151,6 +154,7 @@ impl Lasting {
         if is_due {
             self.presence_due = Some(Instant::now() + PRESENCE_INTERVAL);
         }
+
         let sessions = self.take_sessions_to_compare(cx, &state.occupants, is_due);
         for left in sessions.iter().filter(|session| state.occupants.of(session).is_none()) {
             self.local.remove(left);
@@ -160,6 +164,7 @@ impl Lasting {
         if rows.is_empty() {
             return;
         }
+
         let (mut put, mut removed, password) = (Vec::new(), Vec::new(), password_digest(state));
         for (jid, row) in &rows {
             self.rows.insert(jid.clone(), None);
@@ -176,48 +181,51 @@ impl Lasting {
         self.writing.is_some()
     }
 
-    /// Waits for the end of the write under way, and for ever if there is none. Returns false if it has failed: the next
-    /// [`Lasting::store`] repeats it. May be cancelled.
+    /// Waits for the write in flight, or forever if there is none. Cancel-safe.
+    ///
+    /// Returns `false` if the write failed, in which case the next [`Lasting::store`] retries it.
     pub(crate) async fn finish_write(&mut self) -> bool {
         let Some(writing) = &mut self.writing else {
             return pending().await;
         };
         let is_stored = (&mut writing.done).await.is_ok();
-        let rows = self.writing.take().filter(|_| is_stored).map(|writing| writing.rows);
+        let rows = self.writing.take().map(|write| write.rows);
+        if !is_stored {
+            self.compared = None;
+            return false;
+        }
+
         for (jid, row) in rows.into_iter().flatten() {
             match row {
                 Some(row) => _ = self.rows.insert(jid, Some(row)),
                 None => _ = self.rows.remove(&jid),
             }
         }
-        if !is_stored {
-            self.compared = None;
-        }
-        is_stored
+        true
     }
 
-    /// Sessions whose rows may be out of date. In a large room these are few, unless a comparison of all is due.
+    /// Returns the sessions whose rows may be stale. Even in a large room there are few, unless a full diff is due.
     fn take_sessions_to_compare(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
         let all = || occupants.sessions().map(|(_, session)| session.jid.clone());
         let mut sessions = mem::take(&mut self.added);
-        match self.compared.replace(Arc::clone(occupants)).filter(|_| !is_due) {
-            Some(before) => {
+        match self.compared.replace(Arc::clone(occupants)) {
+            Some(before) if !is_due => {
                 let changes = occupants.changes_since(&before).into_iter();
                 let changed = changes.flat_map(|(old, new)| old.into_iter().chain(new));
                 sessions.extend(changed.flat_map(|occupant| occupant.jids()));
             }
-            None => sessions.extend(all().chain(self.rows.keys().chain(&self.local).cloned())),
+            _ => sessions.extend(all().chain(self.rows.keys().chain(&self.local).cloned())),
         }
         let has_remote = (sessions.iter()).any(|session| is_remote(cx, session) && occupants.of(session).is_some());
         if has_remote && !self.has_all_rows {
             sessions.extend(all());
         }
-        // Otherwise one stranger who comes and goes would have all rows written and deleted each time.
+        // Clear the flag lazily, or one stranger joining and leaving would write and delete every row each time.
         self.has_all_rows = has_remote || self.has_all_rows && !is_due;
         sessions
     }
 
-    /// Rows of these sessions that are not as they should be. `None` for those that have to be deleted.
+    /// Returns the rows that must be rewritten for `sessions`. `None` marks a deletion.
     fn changed_rows(
         &self,
         cx: &Context,
@@ -228,7 +236,9 @@ impl Lasting {
         let mut changed = Vec::new();
         for jid in sessions {
             let is_session = self.local.contains(&jid);
-            let Some(occupant) = state.occupants.of(&jid).filter(|_| is_session || self.has_all_rows) else {
+            let needs_row = is_session || self.has_all_rows;
+            let occupant = if needs_row { state.occupants.of(&jid) } else { None };
+            let Some(occupant) = occupant else {
                 if self.rows.contains_key(&jid) {
                     changed.push((jid, None));
                 }
@@ -239,7 +249,8 @@ impl Lasting {
                 affiliation: state.affiliations.of(&jid),
                 is_lasting: is_session || is_remote(cx, &jid),
             };
-            // An adopted session enters again with its presence, which must be no news to the others.
+            // Always keep local presence current: an adopted session rejoins with it, and that must not look like a
+            // change to the other occupants.
             let is_same = |stored: &Row| {
                 stored.is_lasting == row.is_lasting
                     && stored.has_position_of(&row)
@@ -259,10 +270,13 @@ impl Row {
         one.nick == two.nick && one.role == two.role && self.affiliation == other.affiliation
     }
 
-    /// Payloads of a session's presence; `None` unless it is lasting.
+    /// Returns the session's presence payloads, or `None` if it is not durable.
     fn presence(&self, jid: &Jid) -> Option<&Children> {
+        if !self.is_lasting {
+            return None;
+        }
         let session = self.occupant.sessions.iter().find(|session| session.jid == *jid);
-        session.filter(|_| self.is_lasting).map(|session| &session.presence)
+        session.map(|session| &session.presence)
     }
 
     fn encode(&self, jid: &Jid, password_digest: Option<&str>) -> RoomOccupant {
@@ -283,7 +297,7 @@ impl Row {
 }
 
 impl StoredSession {
-    /// Reads a row; `None` if it is damaged. Only lasting sessions have a presence.
+    /// Decodes a row, or returns `None` if it is corrupt. Only durable sessions are stored with a presence.
     pub(crate) fn decode(row: RoomOccupant) -> Option<Self> {
         let is_lasting = !row.presence.is_empty();
         let presence = match is_lasting {

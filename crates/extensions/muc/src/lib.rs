@@ -1,43 +1,21 @@
-//! XEP-0045: Multi-User Chat. Rooms that outlive the server that runs them.
+//! Multi-User Chat (XEP-0045), with rooms that survive the failure of the node that runs them.
 //!
-//! One node *owns* a room and runs it. Every node with occupants of the room has a *relay*: it forwards their stanzas to
-//! the owner, delivers what the owner sends, and remembers what it knows of the room. When the owner dies, another node
-//! collects that from all relays and goes on.
+//! Each room runs on a single *owner node*. Every node with occupants in the room has a *relay*, which forwards their
+//! stanzas to the owner node, delivers the room's stanzas to them, and keeps a record of what they have seen. If the
+//! owner node fails, another node rebuilds the room from the relays' records and takes over.
 //!
-//! A stanza takes this way:
+//! A stanza is processed as follows:
 //!
-//! | step | file |
-//! |---|---|
-//! | a client sends it; the service finds the room | `service` |
-//! | the relay numbers it, keeps it until it is handled, and sends it to the owner | `relay`, `relays` |
-//! | the owner decodes it | `request` |
-//! | looks up what it needs from outside | `lookups`, `creation` |
-//! | checks and applies it: a pure function on the room's state | `room_request`, `behaviours/…`, `rights`, `state` |
-//! | writes the changes | `persist` |
-//! | sends each node one message | `fan_out`, `wire` |
-//! | the relays there deliver its stanzas | `relay` |
+//! 1. The service receives it from a client and finds the room's relay (`service`, `relays`).
+//! 2. The relay numbers it, sends it to the owner node, and buffers it until it is acked (`relay`).
+//! 3. The room task parses it and fetches any external data it needs (`room`, `request`, `lookups`, `creation`).
+//! 4. A pure function validates it and applies it to the room state (`room_request`, `behaviours`, `rights`, `state`).
+//! 5. The changes are written to the database (`persist`).
+//! 6. Each node is sent one update, whose stanzas its relay delivers (`fan_out`, `wire`).
 //!
-//! | more | file |
-//! |---|---|
-//! | settings of the service; configuration of a room | `settings`; `config` |
-//! | occupants, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
-//! | stanzas that the room writes | `notification` |
-//! | messages for members who are absent | `absent` |
-//! | final recipients, for hooks | `screening` |
-//! | messages in the log | `logged` |
-//! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
-//! | time for clients to read, and those that need too much | `reading_time`, `slow_readers` |
-//! | occupants of other servers who have gone | `ghosts` |
-//! | occupants who stay when their node ends | `lasting`, `occupant_store` |
-//! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
-//! | the task of a room, and taking rooms over | `room` |
-//! | what a node knows, and putting a room together from it | `record`, `merge` |
-//! | which node owns a room; occupants who change their node | `ownership`; `arrival` |
-//! | administrators of the server; how full rooms are; who was there | `administration`; `occupant_counts`; `visits` |
-//! | rooms that no node runs; the list of rooms, and the search in it | `unloaded`; `directory`, `channel_search` |
-//! | rooms that an account is in | `room_limit` |
+//! For failover, start with `ownership`, `record` and `merge`. Resource limits are listed in `LIMITS`.
 //!
-//! This crate knows no SQL, and nothing of streams.
+//! This crate contains no SQL and no XML stream handling.
 
 mod absent;
 mod account_removal;

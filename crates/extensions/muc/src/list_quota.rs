@@ -1,6 +1,7 @@
-//! Quota for the affiliations and hats in all rooms that one user has created. A running room has its lists in memory.
-//! One room may have long lists, but a hundred such rooms would fill the memory. The rooms of all deleted accounts
-//! share one quota.
+//! Per-creator quota for affiliations and hats, summed over all rooms that a user has created.
+//!
+//! Running rooms keep these lists in memory. One room with long lists is fine, but a hundred would exhaust memory.
+//! Rooms created by deleted accounts share a single quota.
 
 use std::sync::Arc;
 
@@ -12,32 +13,33 @@ use tokio::sync::MutexGuard;
 
 use crate::{creation::is_administrator, service::Shared, state::RoomState};
 
-/// Memory that an entry needs without its texts, in bytes.
+/// Memory overhead per entry, excluding its strings.
 const ENTRY_BYTES: u64 = 200;
-/// The quota is checked whenever the lists of a room pass a multiple of this size. Most rooms never reach it.
+/// The quota is checked whenever a room's lists grow past a multiple of this size, which most rooms never reach.
 const STEP_BYTES: u64 = 32 * 1024;
-/// Quota of one creator, in bytes. That is enough for 27,000 entries.
+/// Base quota per creator, enough for 27,000 entries.
 const QUOTA_BYTES: usize = 6400 * 1024;
-/// Number of rooms that share this quota. A user can create more only if an operator allows it.
+/// Number of rooms covered by the base quota. Users can create more only if an administrator allows it.
 const QUOTA_ROOMS: u64 = 100;
-/// Additional quota for each further room, in bytes.
+/// Additional quota for each room beyond `QUOTA_ROOMS`.
 const ROOM_BYTES: u64 = 128 * 1024;
-/// Memory for the first bans of a room, which never hit the quota, in bytes.
+/// Per-room allowance for bans that does not count against the quota.
 const FREE_BANS_BYTES: u64 = 32 * 1024;
 
 pub(crate) const CREATOR_LISTS: Limit = Limit {
     name: "muc_creator_lists",
-    subject: "Memory for the affiliations and hats in the rooms of one creator",
+    subject: "Memory for affiliations and hats across one creator's rooms",
     unit: Unit::Bytes,
     bounds: &[("creator", Bound::Fixed(QUOTA_BYTES))],
-    excess: "The change is refused, unless it is among the first 100 or so bans of its room.",
+    excess: "The change is rejected, unless it is one of the room's first 100 or so bans.",
 };
 
-/// Checks whether the lists of a room may change like this. Keep the result until the change is stored: other rooms of
-/// this node wait with their checks meanwhile.
+/// Checks a change to a room's lists against its creator's quota. Administrators are exempt.
+///
+/// Hold the returned guard until the change is stored. It serializes the quota checks of all rooms on this node.
 ///
 /// # Errors
-/// `resource-constraint` if the lists would exceed the quota of the room's creator. Administrators have none.
+/// Returns `resource-constraint` if the change would exceed the quota.
 pub(crate) async fn check<'a>(
     cx: &Context,
     shared: &'a Shared,
@@ -51,7 +53,8 @@ pub(crate) async fn check<'a>(
     if bytes / STEP_BYTES <= memory_of(before) / STEP_BYTES {
         return Ok(None);
     }
-    let unavailable = |error: StorageError| cx.unavailable("measuring the lists of rooms", &error);
+
+    let unavailable = |error: StorageError| cx.unavailable("computing room list usage", &error);
     let rooms = cx.storage().rooms();
     let creator = rooms.creator(room).await.map_err(unavailable)?;
     let (Some(creator), Some(host)) = (creator, shared.host_of(cx, &after.address)) else {
@@ -62,6 +65,7 @@ pub(crate) async fn check<'a>(
     {
         return Ok(None);
     }
+
     let created = rooms.count_created(&creator).await.map_err(unavailable)?;
     let lock = shared.list_growth.lock().await;
     let others = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
@@ -69,13 +73,13 @@ pub(crate) async fn check<'a>(
         CREATOR_LISTS.count_refusal();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "the rooms of this creator have too many list entries; remove some, or ask the server's administrator",
+            "this creator's rooms have too many list entries; remove some or contact the server administrator",
         ));
     }
     Ok(Some(lock))
 }
 
-/// Memory for the lists of a room that counts for the quota, in bytes.
+/// Returns the number of bytes that a room's lists count against the quota.
 fn memory_of(room: &RoomState) -> u64 {
     let free = memory(room.affiliations.usage_of_bans()).min(FREE_BANS_BYTES);
     memory(room.affiliations.usage()) + memory(room.config.hats.usage()) - free

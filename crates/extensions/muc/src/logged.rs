@@ -1,4 +1,4 @@
-//! Messages in the log of a room: which are kept, their rows, and the stanzas made from them.
+//! The room's message log: deciding which messages to store, and converting between rows and stanzas.
 
 use jiff::Timestamp;
 use protocol::{
@@ -12,32 +12,33 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use storage::{LogDirection, LogId, LogOwner, RoomNumber, ServerClock, StoredMessage};
 
-/// Namespace of the private element in rows. Nobody outside of the cluster sees it.
+/// Namespace of the internal `<origin/>` element in stored messages. It never leaves the cluster.
 const PRIVATE: &str = "urn:hearth:room";
 
-/// Identifies a stanza on its way to the room. The node of its sender sends it again if it does not know whether the
-/// room has handled it.
+/// Uniquely identifies a stanza sent to a room. Used for deduplication, because a relay resends any stanza that has not
+/// been acked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
-    /// Random number of the server process that the sender is connected to.
+    /// Random ID of the process that the sender is connected to.
     pub(crate) process: u64,
-    /// Grows with each stanza of that process.
+    /// Increases with each stanza from that process.
     pub(crate) number: i64,
 }
 
-/// A message that the room has sent to everybody.
+/// A message that the room has broadcast.
 #[derive(Debug, Clone)]
 pub(crate) struct Logged {
     /// Position in the log, which is also the stanza ID (XEP-0359).
     pub(crate) id: LogId,
-    /// The message as everybody got it, but without the stanza ID.
+    /// The message as it was broadcast, minus the stanza ID.
     pub(crate) stanza: Stanza,
-    /// Real address of the sender.
+    /// The sender's real JID.
     pub(crate) sender: Jid,
     pub(crate) origin: Option<Origin>,
 }
 
-/// Whether a message is kept in the log: it has a lasting content, and its sender does not forbid it (XEP-0334).
+/// Returns whether a message belongs in the log: it has non-ephemeral content and no hint forbids storing it
+/// (XEP-0334).
 pub(crate) fn is_kept(message: &Stanza) -> bool {
     if Hint::NoStore.is_in(message) || Hint::NoPermanentStore.is_in(message) {
         return false;
@@ -50,24 +51,25 @@ pub(crate) fn is_kept(message: &Stanza) -> bool {
     })
 }
 
-/// Whether a message changes the subject (XEP-0045 §8.1): it has a subject, but neither a body nor a thread.
+/// Returns whether a message is a subject change: it has a subject but no body or thread (XEP-0045 §8.1).
 pub(crate) fn is_subject_change(message: &Stanza) -> bool {
     let has = |name| message.has(name, ns::CLIENT);
     has("subject") && !has("body") && !has("thread")
 }
 
-/// Parses the message in a row of a room's log, as everybody got it. Returns `None` and logs an error if it is damaged.
+/// Parses a row of a room's log into the message that was broadcast. Logs an error and returns `None` if the row is
+/// corrupt.
 #[must_use]
 pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
-        .inspect_err(|error| tracing::error!(target: "muc", id = %row.id, ?error, "a stored message is damaged"))
+        .inspect_err(|error| tracing::error!(target: "muc", id = %row.id, ?error, "corrupt stored message"))
         .ok()?;
     stanza.children.retain(|child| !child.is_in(PRIVATE));
     Some(stanza)
 }
 
 impl Logged {
-    /// Row for the room's log.
+    /// Encodes the message as a log row, embedding its origin.
     pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<Timestamp>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
         stanza.children.extend(self.origin.map(Origin::to_child));
@@ -87,7 +89,7 @@ impl Logged {
         }
     }
 
-    /// Reads a row of the room's log; `None` if it is damaged.
+    /// Decodes a log row, or returns `None` if it is corrupt.
     pub(crate) fn from_row(row: &StoredMessage) -> Option<Self> {
         let with_origin = Stanza::parse(&row.stanza).ok()?;
         Some(Self {
@@ -98,7 +100,7 @@ impl Logged {
         })
     }
 
-    /// The message for occupants.
+    /// Returns the stanza for live delivery, with its stanza ID.
     pub(crate) fn live(&self, room: &Jid) -> Stanza {
         let id = StanzaId {
             id: self.id.to_string(),
@@ -107,20 +109,20 @@ impl Logged {
         self.stanza.clone().child(&id.to_element())
     }
 
-    /// The message for somebody who enters later (§7.2.13).
+    /// Returns the stanza for the join history, with its stanza ID and a delay stamp (§7.2.13).
     pub(crate) fn old(&self, room: &Jid, clock: &ServerClock) -> Stanza {
         let delay = Delay::new(room.clone(), clock.time_of(self.id));
         self.live(room).child(&delay.to_element())
     }
 
-    /// The message that set the subject, for the room's own row.
+    /// Serializes a subject change for storage in the room's own row.
     pub(crate) fn to_subject(&self, room: &Jid) -> Vec<u8> {
         let mut xml = Vec::new();
         self.live(room).write_standalone(&mut xml);
         xml
     }
 
-    /// Reads the output of [`Logged::to_subject`].
+    /// Parses the output of [`Logged::to_subject`].
     pub(crate) fn from_subject(xml: &[u8], room: &Jid) -> Option<Self> {
         let mut stanza = Stanza::parse(xml).ok()?;
         let id: LogId = StanzaId::find(&stanza, room)?.id.parse().ok()?;

@@ -1,4 +1,4 @@
-//! Data that a request needs from outside of the room, looked up before the request.
+//! Fetches the external data that a request needs up front, so that the request handlers do no I/O.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,32 +18,32 @@ use crate::{
     state::RoomState,
 };
 
-/// Answers queries of archives (XEP-0313).
+/// Serves archive (MAM) queries for rooms (XEP-0313).
 #[async_trait]
 pub trait RoomArchive: Send + Sync + 'static {
-    /// Features of a room whose messages can be queried.
+    /// Returns the disco features to advertise for rooms that have an archive.
     fn features(&self) -> &'static [&'static str];
 
-    /// Answers a query of somebody who may read the archive: sends the results and the final answer.
+    /// Sends the results and the final response for `query`. The caller has already authorized the requester.
     async fn answer(&self, cx: &Context, room: ArchivedRoom, query: Stanza);
 
-    /// A message of this size has come into the archive of a room.
+    /// Called after a message is added to a room's archive.
     fn message_archived(&self, _cx: &Context, _room: RoomNumber, _bytes: usize, _is_stranger: bool) {}
 }
 
-/// A room whose archive is queried.
+/// The room that an archive query is addressed to.
 #[derive(Debug, Clone)]
 pub struct ArchivedRoom {
-    /// Address of the room, which sends the results.
+    /// The room's JID, used as the sender of the results.
     pub address: Jid,
-    /// Number of the room: its messages belong to [`LogOwner::Room`]. Read them with
+    /// The room's database ID. Its messages are stored under [`LogOwner::Room`] and can be parsed with
     /// [`archived_message`](crate::archived_message).
     pub number: RoomNumber,
-    /// Whether the results may show the real addresses of the senders, which are in the columns of the rows.
+    /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
     pub shows_addresses: bool,
 }
 
-/// Looks up what the request needs.
+/// Checks the server's policy rules and fetches the data needed to handle `request`.
 pub(crate) async fn facts(
     cx: &Context,
     shared: &Shared,
@@ -86,8 +86,8 @@ pub(crate) async fn facts(
     Ok(facts)
 }
 
-/// Applies the server's rules where only the room knows the recipient or the nickname. No hook is asked here: the whole room
-/// would wait for it.
+/// Applies the server's policy rules in cases where only the room knows the recipient or nickname. Hooks are not called
+/// here, because they would block the whole room.
 fn check_rules(
     cx: &Context,
     state: &RoomState,
@@ -120,7 +120,7 @@ fn check_rules(
     }
 }
 
-/// Largest list for an asker, in bytes. Other servers close a stream that has a longer stanza.
+/// Returns the maximum size of a list sent to this requester. Remote servers close the stream on oversized stanzas.
 pub(crate) fn list_bytes_max(cx: &Context, asker: &Jid) -> usize {
     match cx.trust_policy().trust_of_server(asker) {
         Trust::RemoteStranger => REMOTE_ANSWER_BYTES,
@@ -135,7 +135,7 @@ async fn invitees(
     invitations: &[Invitation],
 ) -> Result<BTreeMap<Jid, Invitee>, StanzaError> {
     let mut invitees = BTreeMap::new();
-    // Nobody else may invite, so nobody else learns which accounts exist.
+    // Do not reveal which accounts exist to a user who may not invite.
     if !state.privileges(inviter).may(Right::Invite, &state.config) {
         return Ok(invitees);
     }
@@ -147,7 +147,7 @@ async fn invitees(
         let account = cx.find_account(&address).await;
         let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
         let invitee = match account {
-            // Only users of this server learn which accounts exist.
+            // Reveal missing accounts to local users only.
             None if counts_by_domain(cx, inviter) => Invitee::Reachable,
             None => Invitee::Unknown,
             Some(account) => {
@@ -165,8 +165,9 @@ async fn invitees(
     Ok(invitees)
 }
 
-/// Whether an occupant has blocked the sender of a private message. That counts only for those who see the addresses of
-/// the others: anybody else could find out by it which occupant is the blocked user.
+/// Returns whether the occupant named `nick` has blocked the sender of a private message.
+///
+/// Blocks apply only if the recipient can see real JIDs. Otherwise they could be used to deanonymize occupants.
 async fn is_blocked(cx: &Context, state: &RoomState, sender: &Jid, nick: &str) -> Result<bool, StanzaError> {
     let recipient = state.occupants.named(nick);
     match recipient.filter(|recipient| state.sees_addresses(recipient)) {
@@ -180,30 +181,30 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
     has_blocked.map_err(|error| cx.unavailable("looking up an account", &error))
 }
 
-/// A message that is no longer in memory.
+/// Loads a message from the log, unless it is still in the history cache.
 async fn old_message(
     cx: &Context,
     state: &RoomState,
     number: Option<RoomNumber>,
     id: LogId,
 ) -> Result<Option<Arc<Logged>>, StanzaError> {
-    let Some(number) = number.filter(|_| state.messages.iter().all(|message| message.id != id)) else {
+    let Some(number) = number else { return Ok(None) };
+    if state.messages.iter().any(|message| message.id == id) {
         return Ok(None);
-    };
+    }
     let row = cx.storage().log().get(LogOwner::Room(number.get()), id).await;
     let row = row.map_err(|error| cx.unavailable("reading a message", &error))?;
     Ok(row.as_ref().and_then(Logged::from_row).map(Arc::new))
 }
 
-/// The room's vCard.
 async fn vcard(cx: &Context, number: Option<RoomNumber>) -> Result<Option<Element>, StanzaError> {
     let Some(number) = number else { return Ok(None) };
     let xml = cx.storage().rooms().avatar(number).await;
-    let xml = xml.map_err(|error| cx.unavailable("reading the picture of a room", &error))?;
+    let xml = xml.map_err(|error| cx.unavailable("reading a room avatar", &error))?;
     Ok(xml.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok()))
 }
 
-/// Checks whether the sender of a query may read the archive. Returns the work that sends the results.
+/// Checks that the sender may read the archive, and returns a future that sends the query results.
 pub(crate) fn query_archive(
     cx: &Context,
     shared: &Shared,
@@ -211,17 +212,20 @@ pub(crate) fn query_archive(
     number: RoomNumber,
     query: &Stanza,
 ) -> Result<BoxFuture<()>, StanzaError> {
-    let archive = shared.archive.get().filter(|_| state.config.is_archived);
-    let archive = archive.ok_or(Condition::ServiceUnavailable)?;
+    if !state.config.is_archived {
+        return Err(Condition::ServiceUnavailable.into());
+    }
+    let archive = shared.archive.get().ok_or(Condition::ServiceUnavailable)?;
     let sender = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let privileges = state.privileges(sender);
     let is_closed = state.is_locked && !privileges.may(Right::Configure, &state.config);
     if is_closed || !privileges.may(Right::ReadArchive, &state.config) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "only people who may enter this room can read its messages",
+            "only users who may join this room can read its messages",
         ));
     }
+
     let room = ArchivedRoom {
         address: state.address.clone(),
         number,

@@ -1,4 +1,4 @@
-//! Puts a room together from the records of its nodes, and finds what occupants have missed.
+//! Rebuilds a room from the nodes' records after a failover, and computes what each node's occupants have missed.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,21 +19,21 @@ use crate::{
     wire::SessionRecord,
 };
 
-/// Adds the occupants of a node. Those who may not be in the room any more, or whose nickname somebody else has, are left
-/// out.
+/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken.
 pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, key: &[u8]) {
     for session in record.sessions.values() {
         add_session(state, node, session, key);
     }
 }
 
-/// Adds one session, as [`add_occupants`] does.
+/// Adds a single session, subject to the same checks as [`add_occupants`].
 pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, key: &[u8]) {
     if let Some(occupant) = adopted(state, node, session, key) {
         Arc::make_mut(&mut state.occupants).put(occupant);
     }
 }
 
+/// Returns the occupant with `session` added, or `None` if the session cannot be restored.
 fn adopted(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) -> Option<Occupant> {
     let affiliation = state.affiliations.of(&session.jid);
     let may_stay = match state.config.is_members_only {
@@ -44,6 +44,7 @@ fn adopted(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) ->
     if !may_stay || state.occupants.of(&session.jid).is_some() || state.occupants.is_taken(&nick, &session.jid) {
         return None;
     }
+
     let (role, version) = role_and_version(state, session, affiliation)?;
     let mut occupant = match state.occupants.named(&session.nick) {
         Some(present) => Occupant::clone(present),
@@ -57,7 +58,7 @@ fn adopted(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) ->
             sessions: Vec::new(),
         },
     };
-    // The node of another session may know less.
+    // The occupant's other sessions may have been reported by a node that is further behind.
     if version > occupant.version {
         (occupant.role, occupant.version) = (role, version);
     }
@@ -69,8 +70,10 @@ fn adopted(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) ->
     Some(occupant)
 }
 
-/// Role of an occupant, and version of the presence. The former owner may have stored an affiliation and told nobody.
-/// Then the version is a new one, so that everybody gets the presence.
+/// Returns a restored occupant's role and presence version.
+///
+/// The previous owner node may have stored an affiliation change without announcing it. In that case the version is
+/// bumped so that the presence is rebroadcast.
 fn role_and_version(state: &RoomState, session: &SessionRecord, affiliation: Affiliation) -> Option<(Role, i64)> {
     let (role, known) = (Role::parse(&session.role)?, Affiliation::parse(&session.affiliation)?);
     Some(match known == affiliation {
@@ -79,7 +82,7 @@ fn role_and_version(state: &RoomState, session: &SessionRecord, affiliation: Aff
     })
 }
 
-/// Presence of occupants who are new, for everybody else.
+/// Returns the presence broadcasts for visible occupants who are in `after` but not in `before`.
 pub(crate) fn new_occupants(before: &RoomState, after: &RoomState) -> Vec<Notification> {
     let is_new = |occupant: &&Arc<Occupant>| {
         let known = before.occupants.named(occupant.nick.as_str());
@@ -98,13 +101,14 @@ fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> Announcement<'a> {
     }
 }
 
-/// Stanzas that bring the occupants of a node up to date, who have seen what is in the record. `older` are messages
-/// before those of the state.
+/// Returns the stanzas that bring a node's occupants from the view in `record` up to date. `older` holds missed
+/// messages that precede the history cache.
 pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: &[Arc<Logged>]) -> Vec<Notification> {
     let here = state.occupants.sessions().filter(|(_, session)| session.node == node);
     let here: BTreeSet<Jid> = here.map(|(_, session)| session.jid.clone()).collect();
     let mut notifications = Vec::new();
-    // Sessions that may not stay. Those that another node serves by now do stay.
+
+    // Notify sessions that were not restored. Sessions that merely moved to another node are still in the room.
     let is_out = |session: &&SessionRecord| state.occupants.of(&session.jid).is_none();
     for session in record.sessions.values().filter(is_out) {
         let codes = [status::SELF, status::TECHNICAL_PROBLEM];
@@ -113,6 +117,7 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
     if here.is_empty() {
         return notifications;
     }
+
     let is_there = |nick: &str| {
         let occupant = state.occupants.named(nick);
         occupant.is_some_and(|occupant| state.is_visible(occupant.role))
@@ -139,7 +144,8 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
             notifications.extend(only(own, &here));
         }
     }
-    // Whoever has just entered gets the history.
+
+    // Replay missed messages. Without a sequence number, the occupants have just joined and get the history instead.
     let last_seen = LogId::from_raw(record.last_sequence);
     let missed = older
         .iter()
@@ -149,7 +155,7 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
     notifications
 }
 
-/// Presence of somebody who has vanished with a node.
+/// Builds the unavailable presence for an occupant who was lost along with a node.
 fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Option<Notification> {
     let item = Item {
         affiliation: Some(Affiliation::None),
@@ -162,7 +168,7 @@ fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Op
     Some(Notification::to_these(presence, to))
 }
 
-/// Keeps the recipients that are among these addresses; `None` if there are none.
+/// Restricts a notification's explicit recipients to the given set. Returns `None` if none remain.
 fn only(notification: Notification, addresses: &BTreeSet<Jid>) -> Option<Notification> {
     match notification.to {
         Recipients::Everybody => Some(Notification::to_everybody(notification.stanza)),

@@ -1,5 +1,7 @@
-//! Memory for the last messages of the rooms that this node runs. All rooms share it, so that nobody can fill it by
-//! writing to many rooms. Messages that a room removes from memory are still in the database.
+//! Memory budget for the history caches of all rooms on this node.
+//!
+//! The budget is shared so that sending messages to many rooms cannot exhaust memory. Evicted messages remain in the
+//! database.
 
 use std::sync::Arc;
 
@@ -9,16 +11,17 @@ use crate::settings::HISTORY_BYTES;
 
 pub(crate) const HISTORY: Limit = Limit {
     name: "muc_history",
-    subject: "Last messages of all rooms, in memory",
+    subject: "Cached message history for all rooms",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(HISTORY_BYTES))],
-    excess: "Rooms with more than an equal share keep fewer, and read the others from the database.",
+    excess: "Rooms that use more than an equal share evict their oldest messages and read them from the database when \
+         needed.",
 };
 
-/// Memory of all rooms. Each of them has a reference to it.
+/// The node-wide budget. Each room holds one reference, so the reference count yields the number of rooms.
 pub(crate) struct MessageMemory(Arc<Budget<()>>);
 
-/// Part of one room. It is free again when this is dropped.
+/// One room's reservation, released on drop.
 pub(crate) struct RoomMemory {
     all: Arc<Budget<()>>,
     own: Permit<()>,
@@ -31,7 +34,7 @@ impl Default for MessageMemory {
 }
 
 impl MessageMemory {
-    /// Adds a room that this node runs from now on.
+    /// Registers a room that is starting on this node.
     pub(crate) fn add_room(&self) -> RoomMemory {
         RoomMemory {
             all: Arc::clone(&self.0),
@@ -41,8 +44,8 @@ impl MessageMemory {
 }
 
 impl RoomMemory {
-    /// Reserves memory for messages of this size. Returns the size that they may have: at least an equal share of the
-    /// total, and more if the other rooms do not need it.
+    /// Resizes the reservation to at most `bytes` and returns the amount granted. A room is entitled to an equal share
+    /// of `total`, plus whatever the other rooms leave unused.
     pub(crate) fn reserve(&mut self, bytes: usize, total: usize) -> usize {
         let rooms = Arc::strong_count(&self.all) - 1;
         let others = self.all.used() - self.own.amount();
@@ -60,7 +63,7 @@ mod tests {
     fn a_room_with_many_messages_keeps_less_when_others_need_memory() {
         let memory = MessageMemory::default();
         let mut large = memory.add_room();
-        assert_eq!(large.reserve(900, 900), 900, "nobody else needs it");
+        assert_eq!(large.reserve(900, 900), 900, "no other room needs memory");
         let mut small = memory.add_room();
         assert_eq!(small.reserve(100, 900), 100);
         assert_eq!(large.reserve(900, 900), 800);

@@ -1,23 +1,23 @@
-//! Nicknames, and which of them are too similar for one room.
+//! Nickname validation and detection of confusable nicknames.
 
 use std::{borrow::Borrow, cmp::Ordering, fmt, sync::Arc};
 
 use protocol::{Condition, Jid, StanzaError};
 use unicode_security::confusable_detection;
 
-/// Longest nickname, in bytes. It must not fill the screens of the others.
+/// Maximum nickname length, so that a nickname cannot flood other occupants' screens.
 const MAX_BYTES: usize = 200;
 
-/// A nickname, normalised like the resource of a JID. Clones share the text.
+/// A nickname, normalized as a JID resourcepart. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Nickname {
     text: Arc<str>,
-    /// Equal for names that look alike (UTS #39 §4).
+    /// Identical for visually confusable nicknames (UTS #39 §4).
     look: Arc<str>,
 }
 
 impl Nickname {
-    /// Creates a nickname from a text that is normalised already.
+    /// Creates a nickname from an already normalized string.
     pub(crate) fn new(text: &str) -> Self {
         let words: Vec<&str> = text.split_whitespace().collect();
         let look: String = confusable_detection::skeleton(&words.join(" ").to_lowercase()).collect();
@@ -27,20 +27,20 @@ impl Nickname {
         }
     }
 
-    /// Checks and normalises a nickname that a user chose.
+    /// Validates and normalizes a user-supplied nickname.
     ///
     /// # Errors
-    /// `jid-malformed` if it cannot be part of an address, `not-acceptable` if it is too long.
+    /// Returns `jid-malformed` if it is not a valid resourcepart, and `not-acceptable` if it is blank or too long.
     pub(crate) fn parse(text: &str, room: &Jid) -> Result<Self, StanzaError> {
         let occupant = room.with_resource(text);
         let occupant = occupant.map_err(|error| {
-            StanzaError::with_text(Condition::JidMalformed, format!("the nickname is invalid: {error}"))
+            StanzaError::with_text(Condition::JidMalformed, format!("invalid nickname: {error}"))
         })?;
         let text = occupant.resource().unwrap_or_default();
         if text.len() > MAX_BYTES || text.trim().is_empty() {
             return Err(StanzaError::with_text(
                 Condition::NotAcceptable,
-                "the nickname is too long, or has only spaces",
+                "the nickname is blank or too long",
             ));
         }
         Ok(Self::new(text))
@@ -50,12 +50,13 @@ impl Nickname {
         &self.text
     }
 
-    /// The same for all nicknames that look like this one.
+    /// Returns a key shared by all nicknames that are confusable with this one.
     pub(crate) fn look(&self) -> &Arc<str> {
         &self.look
     }
 
-    /// Whether users could confuse the two. Two users of a room may not have such nicknames.
+    /// Returns whether the nicknames are visually confusable, in which case different users in a room may not hold
+    /// them.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
         self.look == other.look
     }

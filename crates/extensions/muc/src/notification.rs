@@ -1,4 +1,4 @@
-//! Stanzas from the room to occupants, encoded.
+//! Builds the stanzas that a room sends to its occupants.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use protocol::{
 
 use crate::{nickname::Nickname, occupants::Occupant, state::RoomState};
 
-/// Status codes of XEP-0045 §16.6.2.
+/// MUC status codes (XEP-0045 §16.6.2).
 pub(crate) mod status {
     pub(crate) const NON_ANONYMOUS: u16 = 100;
     pub(crate) const CONFIGURATION_CHANGED: u16 = 104;
@@ -27,21 +27,20 @@ pub(crate) mod status {
     pub(crate) const TECHNICAL_PROBLEM: u16 = 333;
 }
 
-/// A stanza without a recipient, and the list of its recipients.
+/// An outgoing stanza and its recipients. The `to` attribute is filled in on delivery.
 #[derive(Debug, Clone)]
 pub(crate) struct Notification {
     pub(crate) stanza: Stanza,
     pub(crate) to: Recipients,
-    /// User for whom the room passes the stanza on, if any.
+    /// User on whose behalf the room is forwarding the stanza, if any.
     pub(crate) initiator: Option<Jid>,
 }
 
-/// Recipients of a notification.
 #[derive(Debug, Clone)]
 pub(crate) enum Recipients {
-    /// Everybody who is in the room after the request.
+    /// All sessions that are in the room once the request has been applied.
     Everybody,
-    /// These addresses, in the room or not.
+    /// The listed JIDs, which need not be in the room.
     These(Vec<Jid>),
 }
 
@@ -63,13 +62,13 @@ impl Notification {
     }
 }
 
-/// Reasons for a change of an occupant, for the others to see.
+/// The reason for a change to an occupant, as reported in the resulting presence.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cause {
-    /// Status codes for everybody.
+    /// Status codes sent to all recipients.
     pub(crate) codes: Vec<u16>,
     pub(crate) reason: Option<String>,
-    /// Nickname of the moderator who did it.
+    /// Nickname of the moderator who made the change.
     pub(crate) actor: Option<String>,
     pub(crate) new_nick: Option<Nickname>,
 }
@@ -83,7 +82,7 @@ impl Cause {
     }
 }
 
-/// Presence that is about to be sent: the occupant as it is after the change.
+/// Builds the presence stanzas that announce an occupant's new state.
 pub(crate) struct Announcement<'a> {
     pub(crate) occupant: &'a Occupant,
     pub(crate) kind: PresenceType,
@@ -91,12 +90,11 @@ pub(crate) struct Announcement<'a> {
 }
 
 impl Announcement<'_> {
-    /// Presence for others.
     fn for_others(&self, room: &RoomState, shows_address: bool) -> Stanza {
         self.stanza(room, shows_address, &self.cause.codes)
     }
 
-    /// Presence for the occupant's own sessions, with more status codes (§7.2.2).
+    /// Builds the self-presence for the occupant's own sessions, adding status 110 and `codes` (§7.2.2).
     pub(crate) fn for_self(&self, room: &RoomState, codes: &[u16]) -> Stanza {
         let codes = [&[status::SELF][..], codes, &self.cause.codes].concat();
         self.stanza(room, true, &codes)
@@ -125,7 +123,7 @@ impl Announcement<'_> {
         }
     }
 
-    /// Presence for everybody else in the room.
+    /// Builds the presence for all other occupants, including the real JID only for those allowed to see it.
     pub(crate) fn to_others(&self, room: &RoomState) -> Vec<Notification> {
         let others = room.occupants.iter().filter(|other| other.nick != self.occupant.nick);
         let (informed, others): (Vec<_>, Vec<_>) = others.partition(|other| room.sees_addresses(other));
@@ -139,8 +137,8 @@ impl Announcement<'_> {
             .collect()
     }
 
-    /// Presence for one session of somebody else, such as one that has just entered. `None` if the occupant's role is
-    /// not visible.
+    /// Builds the presence for a single session of `viewer`, such as one that has just joined. Returns `None` if the
+    /// occupant's role is hidden.
     pub(crate) fn to_one(&self, room: &RoomState, viewer: &Occupant, session: &Jid) -> Option<Notification> {
         room.is_visible(self.occupant.role).then(|| {
             let presence = self.for_others(room, room.sees_addresses(viewer));
@@ -149,23 +147,23 @@ impl Announcement<'_> {
     }
 }
 
-/// XEP-0421.
+/// Builds an `<occupant-id/>` element (XEP-0421).
 pub(crate) fn occupant_id(id: &str) -> Element {
     Element::new("occupant-id", ns::OCCUPANT_ID).attr("id", id)
 }
 
-/// Message of the room about its own configuration (§10.2.1).
+/// Builds the broadcast that announces a configuration change (§10.2.1).
 pub(crate) fn configuration_message(room: &RoomState, codes: &[u16]) -> Notification {
     let message = Stanza::message(MessageType::Groupchat).from(room.address.clone());
     Notification::to_everybody(message.child(&user_element(None, codes)))
 }
 
-/// Removes payloads that only the room may add, or that reveal who the sender is.
+/// Removes payloads that only the room may add or that would reveal the sender's identity.
 pub(crate) fn strip(children: &mut Children) {
     children.retain(|child: &mut Child| !is_reserved(child));
 }
 
-/// Beginnings of the namespaces whose elements only a room or a server makes, in any version.
+/// Namespaces reserved for rooms and servers. Matched by prefix to cover all versions.
 const RESERVED_NAMESPACES: [&str; 12] = [
     ns::MUC,
     ns::DELAY,
@@ -180,14 +178,14 @@ const RESERVED_NAMESPACES: [&str; 12] = [
     "urn:xmpp:mix:",
     "urn:hearth:",
 ];
-/// XEP-0425, in any version.
+/// Namespace prefix for all versions of XEP-0425.
 const MODERATION: &str = "urn:xmpp:message-moderate:";
 
 fn is_reserved(child: &Child) -> bool {
     let is_moderation = |element: &Element| element.ns.starts_with(MODERATION);
     let is_reserved_name = match child.name() {
         "stanza-id" => child.is_in(ns::STANZA_IDS),
-        // The note that the archive has in place of a message (XEP-0424 §4).
+        // The tombstone that replaces a retracted message in the archive (XEP-0424 §4).
         "retracted" => true,
         "retract" | "apply-to" => child.to_element().elements().any(is_moderation),
         _ => false,

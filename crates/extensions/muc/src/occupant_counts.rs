@@ -1,5 +1,5 @@
-//! Number of occupants in each room, for administrators. Every node counts the occupants in the rooms that it runs, and tells
-//! the others when they ask.
+//! Per-room occupant counts for administrators. Each node tracks the rooms it owns and serves the counts to peers over
+//! RPC.
 
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
@@ -10,37 +10,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::Rooms;
 
-/// Maximum number of rooms in a request and in an answer.
+/// Maximum number of rooms per request or response.
 const ROOMS_MAX: usize = 5000;
-/// Timeout for the answer of another node.
+/// Time to wait for a peer's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Number of occupants in rooms, on all nodes.
+/// Cluster-wide occupant counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OccupantCounts {
-    /// Addresses of rooms with occupants, and their number. The fullest room comes first.
+    /// JID and occupant count of each non-empty room, largest first.
     pub rooms: Vec<(String, u32)>,
-    /// Whether all nodes have answered.
+    /// Whether every node responded.
     pub is_complete: bool,
 }
 
-/// Numbers of the rooms that this node runs. Empty rooms are not in the table. Clones share it.
+/// Occupant counts for the non-empty rooms that this node owns. Clones share the same table.
 #[derive(Clone, Default)]
 pub(crate) struct CountTable(Arc<Mutex<HashMap<String, u32>>>);
 
-/// Entry of one room in the table. It is removed when this is dropped.
+/// Handle to one room's entry in the table. Dropping it removes the entry.
 pub(crate) struct OccupantCount {
     table: CountTable,
     room: String,
     count: u32,
 }
 
-/// Request to another node. The answer is a list like [`OccupantCounts::rooms`].
+/// RPC request to a peer. The response has the same shape as [`OccupantCounts::rooms`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum CountRequest {
-    /// The numbers of these rooms.
+    /// Counts for the given room JIDs.
     Of(Vec<String>),
-    /// The rooms with the most occupants.
+    /// Counts for the N rooms with the most occupants.
     Fullest(usize),
 }
 
@@ -49,7 +49,7 @@ base::rpc::requests! {
 }
 
 impl CountTable {
-    /// Creates the entry of a room that this node runs from now on.
+    /// Creates the handle for a room that is starting on this node.
     pub(crate) fn entry(&self, room: &Jid) -> OccupantCount {
         OccupantCount {
             table: self.clone(),
@@ -81,7 +81,7 @@ impl CountTable {
 }
 
 impl OccupantCount {
-    /// Sets the number of occupants of the room.
+    /// Updates the room's count. A count of zero removes the room from the table.
     pub(crate) fn set(&mut self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         if count == self.count {
@@ -104,19 +104,19 @@ impl Drop for OccupantCount {
 }
 
 impl Rooms {
-    /// Number of the rooms with occupants that this node runs, and of these occupants.
+    /// Returns the number of non-empty rooms that this node owns and their total number of occupants.
     #[must_use]
     pub fn local_counts(&self) -> (usize, u64) {
         let counts = self.count_table().0.lock();
         (counts.len(), counts.values().copied().map(u64::from).sum())
     }
 
-    /// Counts the occupants of these rooms, at most 5,000, on all nodes.
+    /// Queries the cluster for the occupant counts of up to 5,000 `rooms`.
     pub async fn count_occupants(&self, cx: &Context, rooms: Vec<String>) -> OccupantCounts {
         self.ask_nodes(cx, CountRequest::Of(rooms), ROOMS_MAX).await
     }
 
-    /// The rooms with the most occupants, on all nodes: at most `max`, and at most 5,000.
+    /// Queries the cluster for the `max` rooms with the most occupants. `max` is capped at 5,000.
     pub async fn fullest(&self, cx: &Context, max: usize) -> OccupantCounts {
         self.ask_nodes(cx, CountRequest::Fullest(max), max).await
     }
@@ -133,7 +133,7 @@ impl Rooms {
     }
 }
 
-/// Sorts rooms by their number of occupants, the fullest first, and by address. Leaves out those beyond the maximum.
+/// Returns the top `max` rooms, sorted by descending occupant count and then by JID.
 fn fullest(mut rooms: Vec<(String, u32)>, max: usize) -> Vec<(String, u32)> {
     rooms.sort_unstable();
     // A room that has just moved may be counted by two nodes.

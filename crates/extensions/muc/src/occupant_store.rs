@@ -1,4 +1,4 @@
-//! Writes the lasting occupants of all rooms on this node, in batches. Nobody waits for that.
+//! Background writer that batches the durable occupant changes of all rooms on this node.
 
 use std::time::Duration;
 
@@ -6,32 +6,32 @@ use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use storage::{OccupantsChange, RoomOccupant, Storage};
 use tokio::{sync::oneshot, time::sleep};
 
-/// Maximum size of the changes that wait for a write, in bytes. One change may exceed that.
+/// Maximum total size of queued changes. A single change may exceed it.
 const WAITING_BYTES_MAX: usize = 4 << 20;
-/// Memory of a row without its texts, in bytes.
+/// Memory overhead per row, excluding its strings.
 const ROW_BYTES: usize = 200;
-/// Number of rooms in one transaction.
+/// Maximum number of rooms per transaction.
 const BATCH: usize = 100;
-/// Pause after each write. So nobody can cause a commit for each presence.
+/// Delay after each write, so that a client cannot force one commit per presence.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Pause after a write that failed.
+/// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) const UNSTORED: Limit = Limit {
     name: "muc_lasting",
-    subject: "Changes of remote and sleeping occupants that wait for the database",
+    subject: "Pending database writes for remote and hibernating occupants",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
     excess: "The change is stored later.",
 };
 
-/// Changes that are not stored yet.
+/// Queue of occupant changes waiting to be written.
 pub(crate) struct OccupantStore(Batcher<Write>);
 
 type Write = (OccupantsChange, oneshot::Sender<()>);
 
 impl OccupantStore {
-    /// Begins to write a change. The receiver gets a value when it is stored, and an error if it may not be.
+    /// Queues a change. The receiver resolves once the change is stored, or fails if it may not have been.
     pub(crate) fn write(&self, storage: &Storage, change: OccupantsChange) -> oneshot::Receiver<()> {
         let size = |row: &RoomOccupant| row.jid.len() + row.nick.len() + row.presence.len();
         let sizes = change
@@ -60,11 +60,11 @@ async fn write_batches(batches: Batches<Write>, storage: Storage) {
         let mut senders = senders.into_iter();
         for batch in changes.chunks(BATCH) {
             if let Err(error) = storage.rooms().change_occupants(batch).await {
-                tracing::warn!(target: "muc", %error, "could not store the occupants of chat rooms; retrying in 1 s");
+                tracing::warn!(target: "muc", %error, "failed to store room occupants; retrying in 1 s");
                 sleep(RETRY_DELAY).await;
                 break;
             }
-            // A room may have ended meanwhile.
+            // The receiver is gone if the room has stopped in the meantime.
             senders
                 .by_ref()
                 .take(batch.len())

@@ -1,4 +1,4 @@
-//! Occupants of a room, and the sessions with which they are there.
+//! A room's occupants and their sessions.
 
 use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
@@ -6,59 +6,59 @@ use protocol::{Children, Jid, xep::muc::Role};
 
 use crate::{nickname::Nickname, shared_map::SharedMap, standing::is_within};
 
-/// A person in the room. Several sessions of one user can share a nickname (XEP-0045 §7.2.8).
+/// A user's presence in the room under one nickname, which several of the user's sessions can share (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
 pub(crate) struct Occupant {
     pub(crate) nick: Nickname,
-    /// Address in the room: the room's, with the nickname.
+    /// The room JID with the nickname as its resource.
     pub(crate) address: Jid,
-    /// Real address, without a resource.
+    /// The user's real bare JID.
     pub(crate) user: Jid,
-    /// XEP-0421: the same whenever the user is in this room.
+    /// Occupant ID (XEP-0421), stable for a given user and room.
     pub(crate) id: Arc<str>,
     pub(crate) role: Role,
-    /// Grows with each change that others see.
+    /// Presence version, which increases with every change visible to other occupants.
     pub(crate) version: i64,
-    /// At least one. The last one has sent presence last, and the others see that.
+    /// Never empty. Ordered by most recent presence update; other occupants see the last session's presence.
     pub(crate) sessions: Vec<OccupantSession>,
 }
 
-/// A client that is in the room.
+/// A session that has joined the room.
 #[derive(Debug, Clone)]
 pub(crate) struct OccupantSession {
-    /// Real address, with a resource.
+    /// The session's real full JID.
     pub(crate) jid: Jid,
-    /// Node that sends it the room's stanzas.
+    /// Node that delivers the room's stanzas to this session.
     pub(crate) node: u64,
-    /// Payloads of its last presence.
+    /// Payloads of the session's latest presence.
     pub(crate) presence: Children,
 }
 
-/// Everybody in the room. There may be thousands, and each request begins with a copy.
+/// Indexed set of a room's occupants. Cheap to clone, because there may be thousands and each request works on a copy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Occupants {
     by_nick: SharedMap<Nickname, Arc<Occupant>>,
-    /// By the real addresses of their sessions.
+    /// Keyed by each session's real full JID.
     by_session: SharedMap<Jid, Arc<Occupant>>,
-    /// Number of occupants whose nicknames have the same [`Nickname::look`].
+    /// Number of occupants per [`Nickname::look`].
     looks: SharedMap<Arc<str>, usize>,
     /// Number of sessions on each node.
     nodes: SharedMap<u64, usize>,
 }
 
-/// An occupant before and after a request. `None`: nobody had, or has, the nickname.
+/// The holder of a nickname before and after a change. `None` means the nickname is unused.
 pub(crate) type Change<'a> = (Option<&'a Arc<Occupant>>, Option<&'a Arc<Occupant>>);
 
 impl Occupant {
-    /// The session whose presence the others see.
+    /// Returns the session whose presence other occupants see.
     ///
     /// # Panics
-    /// Never: an occupant without sessions is not in the room.
+    /// Panics if the occupant has no sessions, which never holds for an occupant in a room.
     pub(crate) fn shown(&self) -> &OccupantSession {
-        self.sessions.last().expect("an occupant has a device")
+        self.sessions.last().expect("occupant has at least one session")
     }
 
-    /// Addresses of all sessions.
+    /// Returns the full JIDs of all sessions.
     pub(crate) fn jids(&self) -> Vec<Jid> {
         self.sessions.iter().map(|session| session.jid.clone()).collect()
     }
@@ -69,17 +69,17 @@ impl Occupants {
         self.by_nick.get(nick)
     }
 
-    /// The occupant with this session.
+    /// Looks up an occupant by the real full JID of one of its sessions.
     pub(crate) fn of(&self, session: &Jid) -> Option<&Arc<Occupant>> {
         self.by_session.get(session)
     }
 
-    /// Everybody, sorted by nickname.
+    /// Iterates over all occupants in nickname order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Occupant>> {
         self.by_nick.iter().map(|(_, occupant)| occupant)
     }
 
-    /// Everybody who has entered, left or changed since `before`, sorted by nickname.
+    /// Returns the occupants who have joined, left or changed since `before`, in nickname order.
     pub(crate) fn changes_since<'a>(&'a self, before: &'a Self) -> Vec<Change<'a>> {
         let mut changes = Vec::new();
         if ptr::eq(self, before) {
@@ -102,11 +102,11 @@ impl Occupants {
         }
     }
 
-    /// Occupants of one user. There are several if the user's sessions have different nicknames.
+    /// Returns one occupant for each nickname under which `user` has joined.
     pub(crate) fn of_user(&self, user: &Jid) -> Vec<Arc<Occupant>> {
         let user = user.bare_str();
         let sessions = self.by_session.iter_from(user);
-        // Between them may be sessions of a longer domain, because `.` is sorted before `/`.
+        // The range can include JIDs at a longer domain, because `.` sorts before `/`.
         let sessions = sessions.take_while(|(session, _)| session.as_str().starts_with(user));
         let sessions = sessions.filter(|(session, _)| session.bare_str() == user);
         let mut occupants: Vec<_> = sessions.map(|(_, occupant)| occupant.clone()).collect();
@@ -115,7 +115,7 @@ impl Occupants {
         occupants
     }
 
-    /// Occupants of one user, or of everybody at a domain and its subdomains.
+    /// Returns the occupants matching a user JID, or all occupants at a domain and its subdomains.
     pub(crate) fn of_address(&self, address: &Jid) -> Vec<Arc<Occupant>> {
         if address.local().is_some() {
             return self.of_user(address);
@@ -124,18 +124,18 @@ impl Occupants {
         self.iter().filter(is_there).cloned().collect()
     }
 
-    /// All sessions, with their occupants.
+    /// Iterates over all sessions, each paired with its occupant.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (&Occupant, &OccupantSession)> {
         self.iter()
             .flat_map(|occupant| occupant.sessions.iter().map(move |session| (&**occupant, session)))
     }
 
-    /// Nodes with occupants of the room.
+    /// Returns the nodes that serve at least one session.
     pub(crate) fn nodes(&self) -> BTreeSet<u64> {
         self.nodes.iter().map(|(node, _)| *node).collect()
     }
 
-    /// Node of a session.
+    /// Returns the node that serves `session`, or `None` if it is not in the room.
     pub(crate) fn node_of(&self, session: &Jid) -> Option<u64> {
         let sessions = &self.of(session)?.sessions;
         sessions
@@ -144,7 +144,7 @@ impl Occupants {
             .map(|session| session.node)
     }
 
-    /// Changes the node of a session that has moved.
+    /// Records that `session` has moved to `node`.
     pub(crate) fn set_node(&mut self, session: &Jid, node: u64) {
         let Some(occupant) = self.of(session) else { return };
         let mut occupant = Occupant::clone(occupant);
@@ -161,14 +161,14 @@ impl Occupants {
         self.by_nick.len() == 0
     }
 
-    /// Whether somebody else has this nickname, or one that looks like it.
+    /// Returns whether anyone other than `user` holds `nick` or a nickname confusable with it.
     pub(crate) fn is_taken(&self, nick: &Nickname, user: &Jid) -> bool {
         let is_others =
             |occupant: &Arc<Occupant>| occupant.nick.looks_like(nick) && occupant.user.as_str() != user.bare_str();
         self.looks.get(nick.look()).is_some() && self.iter().any(is_others)
     }
 
-    /// Adds an occupant, or replaces the one with the same nickname. Without sessions, the occupant is removed.
+    /// Inserts an occupant, replacing any with the same nickname. An occupant with no sessions is removed instead.
     pub(crate) fn put(&mut self, mut occupant: Occupant) {
         self.remove(occupant.nick.as_str());
         if occupant.sessions.is_empty() {
@@ -184,7 +184,7 @@ impl Occupants {
         self.by_nick.insert(occupant.nick.clone(), occupant);
     }
 
-    /// Removes an occupant with all sessions.
+    /// Removes an occupant and all its sessions.
     pub(crate) fn remove(&mut self, nick: &str) -> Option<Arc<Occupant>> {
         let removed = self.by_nick.remove(nick)?;
         for session in &removed.sessions {
@@ -201,7 +201,7 @@ fn increase<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
     counts.insert(key.clone(), count + 1);
 }
 
-/// Decreases a count, and removes it when it becomes 0.
+/// Decrements a count, removing the entry when it reaches zero.
 fn decrease<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
     match counts.get(key).copied() {
         Some(count @ 2..) => counts.insert(key.clone(), count - 1),
@@ -214,7 +214,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// An occupant whose sessions are on the nodes 1, 2 and so on.
+    /// Builds an occupant whose sessions are on nodes 1, 2, and so on.
     fn occupant(nick: &str, sessions: &[&str]) -> Occupant {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let session = |(node, jid): (u64, &&str)| OccupantSession {

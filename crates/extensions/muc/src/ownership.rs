@@ -1,39 +1,39 @@
-//! Decides which node runs a room. In a cluster that is [`cluster::Claims`]; tests have their own.
+//! Assigns each room to a single owner node. Clusters use [`cluster::Claims`]; tests supply their own implementation.
 
 use cluster::{Claims, ClusteredCache, Placed, tables};
 use router::async_trait;
 
-/// Decides which node runs a room, by the address of the room.
+/// Maps room JIDs to the nodes that own them.
 #[async_trait]
 pub trait Ownership: Send + Sync + 'static {
-    /// The node that runs the room, if any. It may be this one.
+    /// Returns the room's owner node, if any, which may be this node.
     fn owner(&self, room: &str) -> Option<u64>;
 
-    /// Claims a room for this node, unless a node has it.
+    /// Claims a room for this node, unless it already has an owner.
     async fn claim(&self, room: &str) -> Claimed;
 }
 
 /// Result of [`Ownership::claim`].
 pub enum Claimed {
-    /// This node runs the room from now on.
+    /// This node now owns the room.
     Here(Box<dyn RoomClaim>),
-    /// Another node runs it.
+    /// The given node already owns the room.
     There(u64),
-    /// It is not known. Try again later.
+    /// Ownership could not be determined. The caller should retry later.
     Undecided,
 }
 
-/// Right to run a room. It ends when this is dropped.
+/// The exclusive right to run a room, released on drop.
 #[async_trait]
 pub trait RoomClaim: Send + Sync + 'static {
-    /// Whether this node may act for the room now. This can change at any time.
+    /// Returns whether this node may currently act for the room. The result can change at any time.
     fn is_valid(&self) -> bool;
 
-    /// Waits until the claim is not valid. If the node was only fenced for a short time, the claim is valid again when
-    /// the node is active again.
+    /// Waits until the claim becomes invalid. If the node was fenced only briefly, the claim becomes valid again once
+    /// the node is active.
     async fn lost(&self);
 
-    /// Gives the room up, and waits until other nodes can claim it.
+    /// Releases the room and waits until other nodes can claim it.
     async fn release(self: Box<Self>);
 }
 
@@ -44,7 +44,7 @@ impl ClusterOwnership {
     /// Opens [`tables::ROOMS`].
     ///
     /// # Panics
-    /// If it is already open, or outside of a tokio runtime.
+    /// Panics if the table is already open, or if called outside a Tokio runtime.
     #[must_use]
     pub fn new(cache: &ClusteredCache) -> Self {
         Self(cache.claims(tables::ROOMS))
@@ -61,10 +61,10 @@ impl Ownership for ClusterOwnership {
         match self.0.claim(&room.to_owned()).await {
             Ok(Placed::Here(claim)) => Claimed::Here(Box::new(claim)),
             Ok(Placed::There(node)) => Claimed::There(node.0),
-            // The former task of the room has not released it yet.
+            // The room's previous task has not released its claim yet.
             Ok(Placed::AlreadyHere) => Claimed::Undecided,
             Err(error) => {
-                tracing::warn!(target: "muc", room, ?error, "could not claim a room; retrying");
+                tracing::warn!(target: "muc", room, ?error, "failed to claim room; retrying");
                 Claimed::Undecided
             }
         }
@@ -83,7 +83,7 @@ impl RoomClaim for cluster::Claim {
 
     async fn release(self: Box<Self>) {
         if let Err(error) = Self::release(*self).await {
-            tracing::warn!(target: "muc", ?error, "could not release a room at once");
+            tracing::warn!(target: "muc", ?error, "failed to release room immediately");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a room from the database, and writes what a request has changed. Only the node that owns a room writes.
+//! Loads rooms from the database and persists the changes made by requests. Only a room's owner node writes.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -23,22 +23,22 @@ use crate::{
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
 };
 
-/// Days for which the messages of a room without an archive stay, so that the history survives a restart.
+/// Message retention for rooms without an archive, so that the join history survives a restart.
 const HISTORY_DAYS: u32 = 1;
-/// Messages that are read at once. Each may be large.
+/// Number of messages fetched per query. Kept small because messages can be large.
 const PAGE_SIZE: u32 = 50;
 
-/// A room from the database.
+/// A room as read from the database.
 pub(crate) struct Loaded {
     pub(crate) number: RoomNumber,
     pub(crate) state: RoomState,
-    /// Origins of the last messages, oldest first.
+    /// Origins of the most recent messages, oldest first.
     pub(crate) messages: VecDeque<Origin>,
-    /// Set if the room was destroyed. Then `state` has only its owners.
+    /// Set if the room was destroyed, in which case `state` contains only its owners.
     pub(crate) destroyed: Option<DestroyedRoom>,
 }
 
-/// Reads a room with its last messages; `None` if there is none with this address.
+/// Loads a room with its hats and recent messages. Returns `None` if the room does not exist.
 pub(crate) async fn load(
     storage: &Storage,
     service: RoomService,
@@ -54,7 +54,7 @@ pub(crate) async fn load(
         room.messages.extend(message.origin);
         room.state.remember(message);
     }
-    // The server may have stopped after it had stored a message with a new subject, and before the subject itself.
+    // The node may have stopped between logging a subject change and storing the subject, so use whichever is newer.
     let is_newer = |stored: &Arc<Logged>| room.state.subject.as_ref().is_none_or(|last| stored.id >= last.id);
     if let Some(stored) = subject.filter(is_newer) {
         room.state.subject = Some(stored);
@@ -62,15 +62,15 @@ pub(crate) async fn load(
     Ok(Some(room))
 }
 
-/// Reads the messages that a room keeps in memory, oldest first, and perhaps some more.
+/// Loads at least enough recent messages to fill the history cache, oldest first.
 pub(crate) async fn last_messages(storage: &Storage, room: RoomNumber) -> Result<VecDeque<Arc<Logged>>, StorageError> {
     Ok(newest_messages(storage, room, ArchiveFilter::default(), MESSAGES_MAX)
         .await?
         .0)
 }
 
-/// Reads about `max` of the newest messages that match, oldest first; fewer if they are large. Also returns whether these
-/// are all.
+/// Loads roughly the newest `max` matching messages, or fewer if they are large. Returns them oldest first, with a flag
+/// that is set if there are no more matches.
 pub(crate) async fn newest_messages(
     storage: &Storage,
     room: RoomNumber,
@@ -94,7 +94,7 @@ pub(crate) async fn newest_messages(
     }
 }
 
-/// Reads a room, destroyed or not.
+/// Loads a room without its hats or messages. Destroyed rooms are returned as well.
 pub(crate) async fn load_without_messages(
     storage: &Storage,
     service: RoomService,
@@ -107,6 +107,7 @@ pub(crate) async fn load_without_messages(
     else {
         return Ok(None);
     };
+
     let affiliations = storage.rooms().affiliations(room.number).await?;
     let mut affiliations = Affiliations::from_rows(affiliations);
     affiliations.set_group_members(&storage.rooms().group_members(room.number).await?);
@@ -128,7 +129,7 @@ pub(crate) async fn load_without_messages(
     }))
 }
 
-/// Columns of a room's configuration.
+/// Converts a room's configuration to its database representation.
 pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
     let config = &state.config;
     RoomConfig {
@@ -140,12 +141,12 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
     }
 }
 
-/// Whether a request has changed anything that must be stored.
+/// Returns whether a request has any effect that must be persisted.
 pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) -> bool {
     output.message.is_some() || output.unstored.is_some() || has_other_changes(before, after, output)
 }
 
-/// Whether a request has done nothing but send a message to everybody.
+/// Returns whether a request's only effect is to broadcast a message.
 pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Output) -> bool {
     let subject = |state: &RoomState| state.subject.as_ref().map(|subject| subject.id);
     output
@@ -166,8 +167,9 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
         || !Arc::ptr_eq(&before.config, &after.config)
 }
 
-/// Writes the differences between two states, and the output of the request between them. Nothing is written for most requests.
-/// `stranger`: see [`stranger`].
+/// Persists a request's state changes and output. Most requests write nothing.
+///
+/// The last argument is the result of [`stranger`].
 pub(crate) async fn save(
     cx: &Context,
     room: RoomNumber,
@@ -184,9 +186,10 @@ pub(crate) async fn save(
         events.extend(room_events::destroyed(cx, &after.address));
         return rooms.publishing(events).destroy(room, keeps_address, alternate).await;
     }
+
     if !Arc::ptr_eq(&before.affiliations, &after.affiliations) {
         let (changed, removed) = after.affiliations.changes_since(&before.affiliations);
-        // Affiliations by groups are stored with the groups.
+        // Both are empty if only inherited affiliations changed, since those are stored with the groups.
         if !changed.is_empty() || !removed.is_empty() {
             let addresses = changed.iter().map(|row| &row.jid).chain(&removed);
             let rooms = rooms.publishing(room_events::affiliations(cx, (before, after), addresses));
@@ -200,10 +203,11 @@ pub(crate) async fn save(
             rooms.set_hats(room, &users, &hats).await?;
         }
     }
+
     if concerns_bookmarks(before, after)
         && let Err(error) = rooms.announce_to_groups(room).await
     {
-        tracing::warn!(target: "muc", %error, "could not update the bookmarks of members; retrying at each login");
+        tracing::warn!(target: "muc", %error, "failed to update members' bookmarks; retrying at each login");
     }
     if let Some(vcard) = &output.vcard {
         let is_empty = vcard.elements().next().is_none();
@@ -217,6 +221,7 @@ pub(crate) async fn save(
             .replace_archived(room.into(), message.id, &row.stanza)
             .await?;
     }
+
     let appended = append(cx, room, after, output, settings, stranger)?;
     let Some((appended, message)) = appended.zip(output.message.as_ref()) else {
         return Ok(());
@@ -228,8 +233,9 @@ pub(crate) async fn save(
     Ok(())
 }
 
-/// Queues the new message of a request for the log, with its event. `None` if it is not stored. `stranger`: see
-/// [`stranger`].
+/// Queues a request's message and its event for the log. Returns `None` if there is no message to store.
+///
+/// The last argument is the result of [`stranger`].
 pub(crate) fn append(
     cx: &Context,
     room: RoomNumber,
@@ -253,7 +259,7 @@ pub(crate) fn append(
     log.append_with(row, Vec::from_iter(event)).map(Some)
 }
 
-/// Whether a change of a room changes the bookmarks that the members of its groups have.
+/// Returns whether a change affects the bookmarks provided to members of the room's groups.
 fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
     let has_other_bans = || {
         !Arc::ptr_eq(&before.affiliations, &after.affiliations)
@@ -263,15 +269,15 @@ fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
         && (before.config.title != after.config.title || has_other_bans())
 }
 
-/// Origin of the request's message, if it counts for the strangers' part of the archive: its sender is at another server, and
-/// has no affiliation.
+/// Returns the sender's origin if the message counts against the archive quota for strangers, that is, if the sender is
+/// remote and unaffiliated.
 pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;
     let is_remote = cx.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
     (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))
 }
 
-/// Time at which a message is deleted.
+/// Returns when a message expires, or `None` if retention is unlimited.
 fn expiry(state: &RoomState, settings: &Settings, sent_at: Timestamp) -> Option<Timestamp> {
     let days = match state.config.is_archived {
         true => settings.archive_days,

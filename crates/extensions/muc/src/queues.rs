@@ -1,7 +1,9 @@
-//! Stanzas that rooms have not handled yet. They bound the queues of relays and rooms, and of the links between nodes.
+//! Admission control for stanzas that rooms have not handled yet. These budgets bound the relay and room queues as well
+//! as the links between nodes.
 //!
-//! A sender whose share is used up waits, and senders take turns. So a flood from other servers delays an owner's ban
-//! by a thousand stanzas at most, and a client can enter all its rooms at once.
+//! A sender that has used up its quota waits, and waiting senders are served in turn. A flood from remote servers
+//! therefore delays an owner's ban by at most a thousand stanzas, and a client can still join all its rooms
+//! concurrently.
 
 use std::time::Duration;
 
@@ -12,52 +14,52 @@ use tokio::time::timeout;
 
 use crate::{standing::counts_by_domain, unloaded::is_join};
 
-/// Memory of a stanza in the queues, without its content. That limits their number, too.
+/// Fixed overhead charged per stanza, which also bounds the number of queued stanzas.
 const QUEUED_BYTES: usize = 4 << 10;
-/// Memory of the tasks for a room. It counts for the stanza that starts them.
+/// Memory used by a room's tasks, charged to the stanza that starts them.
 const TASKS_BYTES: usize = 32 << 10;
-/// Memory for a long answer, such as a list or the old messages. It waits while its client reads slowly.
+/// Memory reserved for a large response, such as a list or the history, which stays buffered while a slow client reads.
 const ANSWER_BYTES: usize = 256 << 10;
-/// Enough for a whole company that enters at once.
+/// Large enough for an entire company to join at the same time.
 const ROOM_LOCAL_BYTES: usize = 16 << 20;
 const ROOM_REMOTE_BYTES: usize = 4 << 20;
 const ROOM_SHARE_BYTES: usize = 1 << 20;
 const NODE_REMOTE_BYTES: usize = 64 << 20;
-/// Stanzas for one room cannot use it up, so a room that hangs does not block others.
+/// Larger than a sender's quota in any one room, so that a stalled room does not block the others.
 const NODE_SHARE_BYTES: usize = 8 << 20;
-/// Timeout for a stanza that waits for its place in the queues.
+/// Maximum time that a stanza waits for queue capacity.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const ROOM_QUEUE: Limit = Limit {
     name: "muc_room_queue",
-    subject: "Stanzas that wait for one room, on each node",
+    subject: "Stanzas queued for one room, per node",
     unit: Unit::Bytes,
     bounds: &[
         ("local users", Bound::Fixed(ROOM_LOCAL_BYTES)),
-        ("other servers", Bound::Fixed(ROOM_REMOTE_BYTES)),
+        ("remote servers", Bound::Fixed(ROOM_REMOTE_BYTES)),
         ("account or remote domain", Bound::Fixed(ROOM_SHARE_BYTES)),
     ],
-    excess: "The sender waits. After 10 seconds the stanza is refused.",
+    excess: "The sender waits for up to 10 seconds, after which the stanza is rejected.",
 };
 pub(crate) const NODE_QUEUE: Limit = Limit {
     name: "muc_node_queue",
-    subject: "Stanzas that wait for all rooms, with their answers",
+    subject: "Stanzas queued for all rooms, including their responses",
     unit: Unit::Bytes,
     bounds: &[
-        ("other servers", Bound::Fixed(NODE_REMOTE_BYTES)),
+        ("remote servers", Bound::Fixed(NODE_REMOTE_BYTES)),
         ("account or remote domain", Bound::Fixed(NODE_SHARE_BYTES)),
     ],
     excess: ROOM_QUEUE.excess,
 };
 
-/// Places in a queue, by the origins of the senders. Clones share them.
+/// Queue capacity, partitioned by sender origin. Clones share the same budgets.
 #[derive(Clone)]
 pub(crate) struct Queue {
     local: Budget<String>,
     remote: Budget<String>,
 }
 
-/// Place of one stanza in the queues of the node and of its room. Dropping it gives it back.
+/// Capacity held by one stanza in the node and room queues, released on drop.
 #[derive(Default)]
 pub(crate) struct Reserved {
     _of_node: Option<Permit<String>>,
@@ -66,7 +68,7 @@ pub(crate) struct Reserved {
 }
 
 impl Queue {
-    /// Creates the queue for all rooms of a node.
+    /// Creates the queue shared by all rooms on a node.
     pub(crate) fn of_node() -> Self {
         Self {
             local: Budget::new(&NODE_QUEUE, UNLIMITED, NODE_SHARE_BYTES),
@@ -87,11 +89,14 @@ impl Queue {
     }
 }
 
-/// Reserves a place for a stanza. `room` is `None` if no task of the room runs on this node. `is_from_room`: a room of
-/// this server sends it.
+/// Reserves queue capacity for a stanza.
+///
+/// `room` is `None` if the room has no task on this node yet. `is_from_room` is set if the sender is itself a local
+/// room.
 ///
 /// # Errors
-/// `resource-constraint` if the queues stay full. A client that leaves a room only loses its last words.
+/// Returns `resource-constraint` if the queues stay full. Unavailable presence is never rejected, only stripped of its
+/// payload.
 pub(crate) async fn reserve(
     cx: &Context,
     (node, room): (&Queue, Option<&Queue>),
@@ -100,21 +105,23 @@ pub(crate) async fn reserve(
 ) -> Result<Reserved, StanzaError> {
     let sender = stanza.from.clone().ok_or(Condition::BadRequest)?;
     let is_remote = counts_by_domain(cx, &sender);
-    // This server sends errors, and answers for its users, in the task of a relay. That task must not wait for itself.
+    // Errors and responses on behalf of local users are sent from the relay task, which must not wait on itself.
     let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
     let is_local_answer = is_answer && cx.hosts().contains(sender.domain());
     let may_wait = !is_from_room && !stanza.kind.is_error() && !is_local_answer;
-    // Whoever enters gets a presence of each occupant. Hundreds at once would overflow the queue for their server.
-    let of_link = match stanza.to.as_ref().filter(|_| is_remote && is_join(stanza)) {
-        Some(room) => timeout(TIMEOUT, cx.reserve_answer(room, &sender)).await.ok().flatten(),
-        None => None,
+
+    // Each join yields one presence per occupant, so hundreds of concurrent joins would overflow the s2s queue.
+    let link_permit = match &stanza.to {
+        Some(room) if is_remote && is_join(stanza) => timeout(TIMEOUT, cx.reserve_answer(room, &sender)).await.ok().flatten(),
+        _ => None,
     };
     let bytes = stanza.size() + QUEUED_BYTES;
     let tasks = if room.is_none() { TASKS_BYTES } else { 0 };
     let answer = if may_have_long_answer(stanza) { ANSWER_BYTES } else { 0 };
     let of_node = take(cx, node.budget(is_remote), &sender, bytes + tasks + answer, may_wait).await;
-    // Local stanzas that cannot wait would be lost whenever the room is busy.
-    let room = room.filter(|_| of_node.is_some() && (may_wait || is_remote));
+    // Local stanzas that cannot wait bypass the room queue, or they would be lost whenever the room is busy.
+    let needs_room_permit = of_node.is_some() && (may_wait || is_remote);
+    let room = if needs_room_permit { room } else { None };
     let of_room = match room {
         Some(room) => take(cx, room.budget(is_remote), &sender, bytes, may_wait).await,
         None => None,
@@ -123,14 +130,16 @@ pub(crate) async fn reserve(
         return Ok(Reserved {
             _of_node: of_node,
             _of_room: of_room,
-            _of_link: of_link,
+            _of_link: link_permit,
         });
     }
+
     let (queue, share, limit) = match room {
         Some(room) => (room, ROOM_SHARE_BYTES, &ROOM_QUEUE),
         None => (node, NODE_SHARE_BYTES, &NODE_QUEUE),
     };
-    // Errors of an honest server come in bursts when it restarts. And others may have filled the queue.
+    // Blame only heavy senders: others may have filled the queue, and a well-behaved server sends a burst of errors
+    // when it restarts.
     if may_wait
         && queue
             .budget(is_remote)
@@ -140,10 +149,10 @@ pub(crate) async fn reserve(
         cx.note_excess(&sender, limit);
     }
     if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
-        let text = "too many stanzas wait for this room; try again later";
+        let text = "this room is too busy; try again later";
         return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
     }
-    // A client that leaves does not try again, and would stay in the room.
+    // Clients do not retry a leave, so rejecting it would strand the occupant in the room.
     stanza.children = Children::new();
     Ok(Reserved::default())
 }
@@ -160,14 +169,14 @@ async fn take(
     if permit.is_some() || !may_wait {
         return permit;
     }
-    // Rooms may be waiting for this client to read their answers.
+    // Avoid a deadlock: rooms may be waiting for this client to read their responses.
     if let Some(session) = cx.local_sessions(sender).iter().find(|session| session.jid == *sender) {
         session.continue_in_background();
     }
     timeout(TIMEOUT, budget.take(origin.to_owned(), bytes)).await.ok()
 }
 
-/// Whether a stanza enters a room, or is a request to the room itself.
+/// Returns whether `stanza` is a join or an IQ request to the room itself.
 fn may_have_long_answer(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Iq(kind) => kind.is_request() && stanza.to.as_ref().is_some_and(Jid::is_bare),

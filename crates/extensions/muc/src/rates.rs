@@ -1,8 +1,8 @@
-//! Rates of the traffic in rooms.
+//! Rate limits for room traffic.
 //!
-//! A sender's own rates count everything that it sends. Rates that senders share count only what a room passes on, so
-//! nobody can use them up without the right to speak. Members, local users and strangers share nothing with each other,
-//! and moderators share nothing at all.
+//! Per-sender limits count everything that a sender submits. Shared limits count only what the room actually forwards,
+//! so a user who may not speak cannot exhaust them. Members, local users and strangers each have separate shared
+//! buckets, and moderators are exempt from shared limits.
 
 use std::{
     hash::{BuildHasher, Hash, RandomState},
@@ -20,63 +20,65 @@ use crate::{
     state::RoomState,
 };
 
-/// After a pause, a user may send the amount of so many seconds at once.
+/// Per-user burst size, in seconds' worth of the sustained rate.
 const USER_BURST_SECS: u32 = 10;
-/// The same for the number of stanzas of ordinary work that comes in bulk: see [`Traffic::burst_secs`].
+/// Stanza burst size for legitimate bulk traffic; see [`Traffic::burst_secs`].
 const BULK_BURST_SECS: u32 = 100;
-/// The same for all members, and for all local users: thousands enter at once after a restart.
+/// Burst size of the buckets shared by members and by local users, thousands of whom may rejoin after a restart.
 const ROOM_BURST_SECS: u32 = 15;
-/// The same for strangers: hundreds of one domain enter at once after a restart of their server.
+/// Burst size for strangers from one domain, hundreds of whom may rejoin after their server restarts.
 const STRANGER_BURST_SECS: u32 = 30;
-/// The same for all strangers together. With what they can put into an inbox themselves, it must stay below the point at
-/// which a slow reader leaves the room.
+/// Burst size for all strangers combined. Together with what they can send to an inbox directly, it must stay below the
+/// threshold at which a slow reader is removed from the room.
 const ALL_STRANGERS_BURST_SECS: u32 = 20;
-/// All strangers together have a room's rate divided by this.
+/// All strangers combined get 1/N of the room's rate.
 const STRANGERS_PART: u32 = 2;
-/// The strangers of one domain have a room's rate divided by this.
+/// Strangers from one domain get 1/N of the room's rate.
 const DOMAIN_PART: u32 = 8;
-/// An answer counts as this many bytes at least. That limits their number, too.
+/// Minimum size charged per response, which also bounds the number of responses.
 const ANSWER_BYTES_MIN: usize = 1024;
 
-/// Invitations to users at the inviter's own server. An owner may invite a whole company.
+/// Invitations to users on the inviter's own server. Generous, because an owner may invite an entire company.
 const HOME_INVITATIONS: Rate = Rate::per(60, 60, 2000);
-/// Invitations of a local user to users at other servers.
+/// Invitations from a local user to remote users.
 const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
-/// Invitations of a remote domain to users elsewhere.
+/// Invitations from a remote domain to users outside that domain.
 const FOREIGN_INVITATIONS: Rate = Rate::per(3, 60, 20);
 const REQUEST_RATE: Rate = Rate::per(30, 60, 100);
-/// Requests of one occupant to another that a client may send by itself. Beyond it, the asker is to blame for the answers.
+/// Rate of automatic IQs from one occupant to another that is considered normal. Above it, the requester is blamed for
+/// excess responses.
 const QUERY_RATE: Rate = Rate::per(6, 60, 20);
 const START_RATE: Rate = Rate::per_second(5, 1000);
 
 const ROOM_RATE: &str = "muc.room_rate_per_second";
 const ROOM_BYTE_RATE: &str = "muc.room_bytes_per_second";
-const REFUSED: &str = "The stanza is refused.";
+const REFUSED: &str = "The stanza is rejected.";
 
 pub(crate) const USER_STANZAS: Limit = Limit {
     name: "muc_user_stanzas",
-    subject: "Stanzas of one user per second: to everybody in a room, to single occupants, and to the room, each",
+    subject: "Stanzas per user per second, counted separately for broadcasts, individual occupants and the room itself",
     unit: Unit::Count,
     bounds: &[("user in a room", Bound::Property("muc.user_rate_per_second"))],
-    excess: "The stanza is refused. Trusted senders and local moderators are exempt when they write to single occupants.",
+    excess: "The stanza is rejected. Trusted senders and local moderators are exempt when sending to individual \
+         occupants.",
 };
 pub(crate) const USER_BYTES: Limit = Limit {
     name: "muc_user_bytes",
-    subject: "Size of the stanzas of one user in a room, per second",
+    subject: "Data sent by one user to a room per second",
     unit: Unit::Bytes,
     bounds: &[("user in a room", Bound::Property("muc.user_bytes_per_second"))],
     excess: USER_STANZAS.excess,
 };
 pub(crate) const DOMAIN_STANZAS: Limit = Limit {
     name: "muc_domain_stanzas",
-    subject: "Stanzas of strangers to a room per second, even if the room refuses or ignores them",
+    subject: "Stanzas from strangers to a room per second, including rejected and ignored ones",
     unit: Unit::Count,
     bounds: &[("remote domain in a room", Bound::Property(ROOM_RATE))],
     excess: REFUSED,
 };
 pub(crate) const PASSED_STANZAS: Limit = Limit {
     name: "muc_passed_stanzas",
-    subject: "Stanzas that a room passes on per second: to everybody, and to single occupants, each",
+    subject: "Stanzas forwarded by a room per second, counted separately for broadcasts and individual occupants",
     unit: Unit::Count,
     bounds: &[
         ("members", Bound::Property(ROOM_RATE)),
@@ -84,11 +86,11 @@ pub(crate) const PASSED_STANZAS: Limit = Limit {
         ("strangers", Bound::PartOf(ROOM_RATE, STRANGERS_PART as usize)),
         ("remote domain", Bound::PartOf(ROOM_RATE, DOMAIN_PART as usize)),
     ],
-    excess: "The stanza is refused. Owners, administrators and moderators are exempt.",
+    excess: "The stanza is rejected. Owners, administrators and moderators are exempt.",
 };
 pub(crate) const PASSED_BYTES: Limit = Limit {
     name: "muc_passed_bytes",
-    subject: "Size of the stanzas that a room passes on, per second",
+    subject: "Data forwarded by a room per second",
     unit: Unit::Bytes,
     bounds: &[
         ("members", Bound::Property(ROOM_BYTE_RATE)),
@@ -100,41 +102,41 @@ pub(crate) const PASSED_BYTES: Limit = Limit {
 };
 pub(crate) const ANSWER_BYTES: Limit = Limit {
     name: "muc_answer_bytes",
-    subject: "Size of the IQ answers that a room passes on to one occupant, per second",
+    subject: "IQ response data forwarded to one occupant per second",
     unit: Unit::Bytes,
     bounds: &[("account or remote domain", Bound::Property(ROOM_BYTE_RATE))],
-    excess: "The answer is dropped, because an answer cannot be refused.",
+    excess: "The response is dropped, because responses cannot be bounced.",
 };
 pub(crate) const INVITATIONS: Limit = Limit {
     name: "muc_invitations",
-    subject: "Invitations that the rooms of one node pass on",
+    subject: "Invitations forwarded by all rooms on a node",
     unit: Unit::Count,
     bounds: &[
         (
             "account or remote domain, to its own server",
             Bound::Rate(HOME_INVITATIONS),
         ),
-        ("account, to other servers", Bound::Rate(OUTGOING_INVITATIONS)),
-        ("remote domain, to other servers", Bound::Rate(FOREIGN_INVITATIONS)),
+        ("account, to remote servers", Bound::Rate(OUTGOING_INVITATIONS)),
+        ("remote domain, to any other domain", Bound::Rate(FOREIGN_INVITATIONS)),
     ],
-    excess: "The message with the invitations is refused.",
+    excess: "The message containing the invitations is rejected.",
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "muc_requests",
-    subject: "Requests for voice and for membership, and declined invitations, in the rooms of one node",
+    subject: "Voice requests, membership requests and declined invitations across all rooms on a node",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(REQUEST_RATE))],
     excess: REFUSED,
 };
 pub(crate) const STARTS: Limit = Limit {
     name: "muc_starts",
-    subject: "Rooms that are loaded or created for users of other servers",
+    subject: "Rooms loaded or created for remote users",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(START_RATE))],
     excess: REFUSED,
 };
 
-/// Buckets of all rooms on this node.
+/// Token buckets for all rooms on this node.
 pub(crate) struct Rates {
     user_stanzas: Table,
     user_bytes: Table,
@@ -147,14 +149,14 @@ pub(crate) struct Rates {
     starts: Table,
 }
 
-/// Buckets of one limit. Their keys are hashes, because an invented address can have kilobytes.
+/// The token buckets for one limit. Keys are hashed because an attacker-chosen JID can be kilobytes long.
 struct Table {
     limit: &'static Limit,
     buckets: KeyedRate<u64>,
     hasher: RandomState,
 }
 
-/// A stanza for a room, as the rates see it.
+/// The attributes of a stanza that determine how it is rate limited.
 pub(crate) struct Traffic<'a> {
     pub(crate) cx: &'a Context,
     pub(crate) settings: &'a Settings,
@@ -166,22 +168,24 @@ pub(crate) struct Traffic<'a> {
     pub(crate) bytes: usize,
 }
 
-/// Recipients of a stanza. Each way has its own buckets: clients query new occupants and answer queries by themselves,
-/// and that must not keep their users from speaking or banning.
+/// Classifies a stanza by its recipients.
+///
+/// Each class has its own buckets. Clients query new occupants and respond to queries automatically, and that traffic
+/// must not prevent their users from speaking or banning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Way {
     Everybody,
-    /// Single occupants, or invited users.
+    /// Sent to individual occupants or invitees.
     Individuals,
-    /// An answer or an error. Others cause it.
+    /// A response or error, triggered by another entity.
     Answer,
-    /// The room itself, which may also ignore the stanza.
+    /// Handled or ignored by the room itself.
     Room,
-    /// An occupant leaves. That is never refused.
+    /// An occupant leaving, which is never rate limited.
     Exit,
 }
 
-/// Amounts that a stanza takes from buckets: from all of them, or from none.
+/// The tokens that a stanza needs from each bucket. Either all are charged or none.
 #[derive(Default)]
 pub(crate) struct Costs<'a>(Vec<Cost<'a>>);
 
@@ -190,13 +194,13 @@ struct Cost<'a> {
     key: u64,
     rate: Rate,
     amount: usize,
-    /// Whether the sender is to blame if the bucket has too little. It is not if others use the bucket, too.
+    /// Whether the sender is blamed if the bucket runs out. False for shared buckets.
     is_own: bool,
 }
 
 impl Way {
-    /// The way that a request takes if the room accepts it. It must not depend on who else is in the room: the sender
-    /// could find that out from a refusal.
+    /// Classifies a request, assuming that the room accepts it. The result must not depend on who else is in the room,
+    /// or a rejection would leak that information.
     pub(crate) fn of(request: &Request, room: &RoomState, sender: &Jid) -> Self {
         let occupant = room.occupants.of(sender);
         match request {
@@ -241,7 +245,7 @@ impl Default for Rates {
 }
 
 impl Rates {
-    /// Costs of sending a stanza, whatever the room does with it.
+    /// Returns the cost of submitting a stanza, which is charged whether or not the room accepts it.
     pub(crate) fn of_sending(&self, traffic: &Traffic<'_>) -> Costs<'_> {
         let (room, way, settings) = (traffic.room, traffic.way, traffic.settings);
         let mut costs = Costs::default();
@@ -268,7 +272,7 @@ impl Rates {
         costs
     }
 
-    /// Costs of passing a stanza on.
+    /// Returns the cost of forwarding an accepted stanza.
     pub(crate) fn of_passing_on(&self, traffic: &Traffic<'_>, request: &Request) -> Costs<'_> {
         let mut costs = Costs::default();
         let mut share = |domain: Option<&str>, part: u32, burst_secs: u32| {
@@ -290,12 +294,13 @@ impl Rates {
                 share(None, STRANGERS_PART, ALL_STRANGERS_BURST_SECS);
             }
         }
+
         match request {
             Request::Message(MessageRequest::Invite(invitations)) => {
                 let invitees: Vec<&Jid> = invitations.iter().map(|invitation| &invitation.to).collect();
                 self.add_invitations(&mut costs, traffic, &invitees);
             }
-            // Moderators decide on requests, and members only reserve their nicknames.
+            // These are not requests for approval: moderators submit decisions, and members only reserve a nickname.
             Request::Message(MessageRequest::SubmitForm(_)) if traffic.standing == Standing::Moderator => {}
             Request::Iq(IqRequest::Register(_))
                 if matches!(traffic.standing, Standing::Moderator | Standing::Member) => {}
@@ -306,8 +311,8 @@ impl Rates {
         costs
     }
 
-    /// Invitations reach users who have not chosen to be in the room, and this server gets the blame for them. So they
-    /// count for all rooms together, and also for owners.
+    /// Adds the cost of sending invitations. Invitations are unsolicited and reflect on this server's reputation, so
+    /// they are limited across all rooms, even for owners.
     fn add_invitations<'a>(&'a self, costs: &mut Costs<'a>, traffic: &Traffic<'_>, invitees: &[&Jid]) {
         let (cx, origin) = (traffic.cx, traffic.origin());
         if cx.trust_policy().trust_of_server(traffic.sender) == Trust::Trusted {
@@ -328,7 +333,7 @@ impl Rates {
         costs.add(&self.invitations, (origin, false), away, invitees.len() - at_home);
     }
 
-    /// Counts a request that the room passes on to an occupant.
+    /// Records an IQ request forwarded from one occupant to another.
     pub(crate) fn count_query(&self, asker: &Jid, asked: &Jid) {
         let (key, mut bucket) = self.queries(asker, asked);
         bucket.spend(now(), 1);
@@ -340,11 +345,12 @@ impl Rates {
         (key, self.answer_bytes.buckets.bucket(&key, QUERY_RATE))
     }
 
-    /// Pays for passing an answer on. A room does not remember requests, so a client could answer one again and again.
+    /// Charges for forwarding a response. The room does not track requests, so a client could respond to one
+    /// repeatedly.
     ///
     /// # Errors
-    /// As [`Costs::check`]. Each side can cause that, and would get the other named. So the excess is noted only for an
-    /// asker who has asked too often.
+    /// Fails like [`Costs::check`]. Either party could trigger the limit to frame the other, so a violation is recorded
+    /// only against a requester who has sent too many queries.
     pub(crate) fn pay_answer(&self, traffic: &Traffic<'_>, asker: &Jid) -> Result<(), StanzaError> {
         let mut costs = Costs::default();
         let key = (asker.bare_str(), traffic.origin());
@@ -360,7 +366,8 @@ impl Rates {
         costs.pay(traffic.cx, asker)
     }
 
-    /// Costs of starting a room for a remote domain. Even a room that does not exist needs a vote of the cluster.
+    /// Returns the cost of starting a room for a remote domain. Even a nonexistent room requires a cluster consensus
+    /// round.
     pub(crate) fn of_start(&self, domain: &str) -> Costs<'_> {
         let mut costs = Costs::default();
         costs.add(&self.starts, domain, START_RATE, 1);
@@ -369,15 +376,17 @@ impl Rates {
 }
 
 impl Traffic<'_> {
-    /// Whether no rate of the room limits the stanza. A program that leads a meeting writes to hundreds of occupants at
-    /// once. That costs no more than writing to them directly, and the room's queue slows it down.
+    /// Returns whether the stanza is exempt from the room's rate limits.
+    ///
+    /// A conference focus sends stanzas to hundreds of occupants in a burst. That costs no more than sending to them
+    /// directly, and the room queue provides backpressure.
     fn is_exempt(&self) -> bool {
         let is_local_moderator = || self.standing == Standing::Moderator && !counts_by_domain(self.cx, self.sender);
         self.way == Way::Individuals && (is_local_moderator() || self.is_trusted())
     }
 
-    /// Seconds whose stanzas the sender may send at once. Moderators change long lists with one request for each entry,
-    /// and a client that enters asks each occupant for a vCard.
+    /// Returns the sender's burst size in seconds. Bulk traffic gets more: moderators edit long lists with one request
+    /// per entry, and a joining client fetches every occupant's vCard.
     fn burst_secs(&self) -> u32 {
         let is_bulk = match (self.standing, self.way) {
             (Standing::Stranger, _) => false,
@@ -389,7 +398,8 @@ impl Traffic<'_> {
         if is_bulk { BULK_BURST_SECS } else { USER_BURST_SECS }
     }
 
-    /// Whether the sender is a component, or an administrator has named it. Other rooms send what anybody has written.
+    /// Returns whether the sender is a component or was allowlisted by an administrator. Other rooms are not trusted,
+    /// because they relay arbitrary users' content.
     fn is_trusted(&self) -> bool {
         self.cx.trust_policy().trust_of_server(self.sender) == Trust::Trusted
             && !self.cx.trust_policy().is_relay(self.sender)
@@ -422,10 +432,11 @@ impl<'a> Costs<'a> {
         }
     }
 
-    /// Checks that all buckets have their amounts, without taking any.
+    /// Checks that every bucket has enough tokens, without consuming any.
     ///
     /// # Errors
-    /// `resource-constraint` if one has too little. The excess is noted for the sender, if the bucket is its own.
+    /// Returns `resource-constraint` if one does not. Unless that bucket is shared, a violation is recorded against
+    /// `sender`.
     pub(crate) fn check(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
         let now = now();
         let is_too_much = |cost: &&Cost<'_>| {
@@ -441,19 +452,19 @@ impl<'a> Costs<'a> {
         }
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "too many messages, invitations or changes in a short time; wait, and try again",
+            "too many messages, invitations or changes in a short time; try again later",
         ))
     }
 
-    /// Takes the amounts.
+    /// Consumes the tokens.
     ///
     /// # Errors
-    /// As [`Costs::check`]. Nothing is taken then.
+    /// Fails like [`Costs::check`], in which case nothing is consumed.
     pub(crate) fn pay(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
         self.check(cx, sender)?;
         let now = now();
         for cost in &self.0 {
-            // Only another room can have taken it meanwhile, which lets one stanza too many pass.
+            // This can fail only in a race with another room, which lets one extra stanza through.
             let _ = cost.table.buckets.try_spend(&cost.key, cost.rate, now, cost.amount);
         }
         Ok(())

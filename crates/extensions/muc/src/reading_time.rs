@@ -1,5 +1,7 @@
-//! Time for clients to read. Somebody who enters a large room gets thousands of stanzas at once, more than an inbox
-//! holds. So the relay waits for the client, but never for long.
+//! Time-limited backpressure from client inboxes.
+//!
+//! Joining a large room produces a burst of thousands of stanzas, more than an inbox can hold. The relay therefore
+//! waits for the client to drain its inbox, but only briefly.
 
 use std::time::Duration;
 
@@ -9,21 +11,21 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{fan_out::UPDATE_BYTES, wire::Delivery};
 
-/// Stanzas in one update from which the clients get time to read.
+/// Number of stanzas at which an update becomes subject to backpressure.
 const BULK: usize = 100;
-/// The same for their size in bytes. More of them are in several updates.
+/// Size at which an update becomes subject to backpressure. Larger bursts are split across updates.
 const BULK_BYTES: usize = UPDATE_BYTES / 2;
-/// Longest time for one update.
+/// Maximum total wait per update.
 const TIME_MAX: Duration = Duration::from_millis(500);
-/// Time without such pauses after a client has not read enough. A client that never reads would stop the room for
-/// everybody on this node.
+/// Time for which backpressure is disabled after a timeout. Otherwise a client that never reads would stall the room
+/// for all occupants on this node.
 const REST: Duration = Duration::from_secs(5);
 
-/// Time that a relay gives the clients.
+/// Tracks how long a relay may still wait for clients to read.
 pub(crate) struct ReadingTime {
-    /// End of the time for the present update.
+    /// End of the waiting time for the current update.
     until: Instant,
-    /// Nobody gets time before.
+    /// The relay does not wait for any client before this time.
     rest_until: Instant,
 }
 
@@ -35,13 +37,13 @@ impl ReadingTime {
         }
     }
 
-    /// Begins an update with these stanzas.
+    /// Sets the deadline for an update. Only bulk updates outside the cooldown get any waiting time.
     pub(crate) fn begin(&mut self, deliveries: &[Delivery], now: Instant) {
         let is_given = now >= self.rest_until && is_bulk(deliveries);
         self.until = if is_given { now + TIME_MAX } else { now };
     }
 
-    /// Waits while a client has much to read.
+    /// Waits until the client's inbox is half empty or the deadline passes.
     pub(crate) async fn wait_for(&mut self, cx: &Context, client: &Jid) {
         if !self.is_left(Instant::now()) {
             return;
@@ -81,7 +83,7 @@ mod tests {
         let xml = format!("<message xmlns='jabber:client'><body>{body}</body></message>");
         let stanza = Stanza::parse(xml.as_bytes());
         let delivery = Delivery {
-            stanza: stanza.expect("it is a message"),
+            stanza: stanza.expect("valid message"),
             to: Vec::new(),
             initiator: None,
         };
@@ -93,7 +95,7 @@ mod tests {
         let start = Instant::now();
         let mut time = ReadingTime::new(start);
         time.begin(&deliveries(BULK - 1, 1), start);
-        assert!(!time.is_left(start), "a usual update");
+        assert!(!time.is_left(start), "small updates should not wait");
         let end = start + TIME_MAX;
         for many in [deliveries(BULK, 1), deliveries(2, BULK_BYTES / 2)] {
             time.begin(&many, start);

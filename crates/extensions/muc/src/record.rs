@@ -1,5 +1,6 @@
-//! Record that a node with occupants of a room keeps of it. The owner of the room keeps it up to date. When the owner
-//! dies, the next one builds the room from the records of all nodes.
+//! The partial replica of a room kept by each node that has occupants in it.
+//!
+//! The owner node keeps these records up to date. If it fails, its successor rebuilds the room from them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,30 +11,30 @@ use crate::{
     wire::{Knowledge, Report, SessionRecord},
 };
 
-/// Messages that a node remembers. More can hardly be on their way to a room at the same time.
+/// Number of message origins kept for deduplication. More are unlikely to be in flight to one room.
 pub(crate) const RECENT_MAX: usize = 1000;
-/// Sessions in one part of a report. It fits into a message, because presence in a room is small.
+/// Maximum number of sessions per report part. Room presence is limited in size, so a part fits in one message.
 const SESSIONS_PER_PART: usize = 40;
-/// Nicknames in one part of a report.
+/// Maximum number of nicknames per report part.
 const NICKS_PER_PART: usize = 500;
 
-/// Knowledge of one node.
+/// One node's view of a room.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record {
-    /// ID of the room that the sessions have entered.
+    /// Database ID of the room that the sessions joined.
     pub(crate) room: Option<i64>,
-    /// Sessions on the node.
+    /// Sessions served by the node.
     pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
-    /// Everybody whom the occupants on the node see, with the version of the presence.
+    /// Nickname and presence version of every occupant visible to those sessions.
     pub(crate) visible: BTreeMap<String, i64>,
-    /// Recent messages, oldest first.
+    /// Origins of recent messages, oldest first.
     pub(crate) messages: VecDeque<Origin>,
-    /// Sequence number of the last change that the node knows.
+    /// Sequence number of the last change applied.
     pub(crate) last_sequence: i64,
 }
 
 impl Record {
-    /// Adds what is new. Without occupants of the room, a node knows nothing of it.
+    /// Applies a delta. The record is cleared if no sessions remain on the node.
     pub(crate) fn apply(&mut self, new: Knowledge) {
         for session in &new.left {
             self.sessions.remove(session);
@@ -44,6 +45,7 @@ impl Record {
             *self = Self::default();
             return;
         }
+
         self.room = new.room.or(self.room);
         for nick in &new.vanished {
             self.visible.remove(nick);
@@ -55,7 +57,7 @@ impl Record {
         self.last_sequence = self.last_sequence.max(new.last_sequence);
     }
 
-    /// The record in parts that fit into a message each. There is at least one.
+    /// Splits the record into one or more parts that each fit in a message.
     pub(crate) fn report(&self) -> Vec<Report> {
         let sessions: Vec<&SessionRecord> = self.sessions.values().collect();
         let visible: Vec<_> = self
@@ -89,7 +91,7 @@ impl Record {
     }
 }
 
-/// Notes a recent message, and forgets the oldest one if there are too many.
+/// Appends a message origin, evicting the oldest if the list is full.
 pub(crate) fn note(messages: &mut VecDeque<Origin>, message: Origin) {
     if messages.len() >= RECENT_MAX {
         messages.pop_front();
@@ -97,10 +99,10 @@ pub(crate) fn note(messages: &mut VecDeque<Origin>, message: Origin) {
     messages.push_back(message);
 }
 
-/// Sorts messages from several sources by their age, and keeps each of the recent ones once.
+/// Sorts origins merged from several sources by age, removes duplicates, and keeps only the most recent.
 pub(crate) fn keep_recent(messages: &mut VecDeque<Origin>) {
     let mut sorted = Vec::from(std::mem::take(messages));
-    // The numbers of all processes follow the clock.
+    // Request numbers are derived from the clock, so they are comparable across processes.
     sorted.sort_unstable_by_key(|message| (message.number, message.process));
     sorted.dedup();
     messages.extend(&sorted[sorted.len().saturating_sub(RECENT_MAX)..]);

@@ -1,7 +1,10 @@
-//! Connects the clients of one node with a room, wherever that runs. Each node that uses a room has a relay for it.
+//! Connects a node's clients to a room, whichever node owns it. Each node that uses a room runs one relay for it.
 //!
-//! The relay keeps each stanza until the owner has handled it, and sends it again to the next owner. It delivers the
-//! room's stanzas to the clients here, and keeps the [`Record`] from which the next owner builds the room anew.
+//! **Invariant:** a client's stanza stays buffered in the relay until the owner node acks it, and is resent whenever
+//! the owner changes.
+//!
+//! The relay also delivers the room's stanzas to this node's clients, and maintains the [`Record`] from which a new
+//! owner rebuilds the room.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -32,45 +35,44 @@ use crate::{
     wire::{Content, Delivery, Request, SessionRecord, Update},
 };
 
-/// Time after which a relay without work ends.
+/// Idle time after which an unused relay exits.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// Pause before the owner is looked for again.
+/// Delay before retrying an owner lookup.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Pause before the next owner is looked for, after the last one has given the room up.
+/// Delay before looking up the new owner after the previous one releases the room.
 const RELEASE_DELAY: Duration = Duration::from_millis(10);
-/// After the loss of an owner, the nodes claim its rooms one after another, with this delay between them. That saves
-/// votes of the cluster.
+/// Interval by which nodes stagger their claims for a failed owner's rooms, to avoid redundant consensus rounds.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum delay of a claim, whatever the number of nodes.
+/// Cap on the claim delay, in intervals, regardless of cluster size.
 const CLAIM_INTERVALS_MAX: u32 = 4;
 
-/// A room, as seen from one node.
+/// The task that represents a room on one node.
 pub(crate) struct Relay {
     cx: Context,
     shared: Arc<Shared>,
     room: Jid,
     events: Events<RelayEvent>,
     owner: Owner,
-    /// Number of this node when it last reported to the owner.
+    /// This node's ID when it last reported to the owner.
     me: u64,
     record: Record,
-    /// Stanzas that the owner has not handled yet, oldest first.
+    /// Requests that the owner has not acked yet, oldest first.
     waiting: VecDeque<Waiting>,
-    /// Node that has said that it owns the room, while the former owner may still send something.
+    /// Node that has claimed the room while updates from the previous owner may still be in flight.
     next_owner: Option<u64>,
-    /// Time of the next search for the owner.
+    /// The next scheduled owner lookup.
     search: Option<(Instant, WorkGuard)>,
     reading_time: ReadingTime,
     slow_readers: SlowReaders,
     arrivals: Arrivals,
-    /// Held while this node stops and still serves remote occupants.
+    /// Held during shutdown until all remote occupants have been handed over.
     handing_over: Option<watch::Receiver<()>>,
-    /// Sessions in the record whose clients were not in the room at the last check.
+    /// Sessions in the record that appeared abandoned at the last check.
     abandoned: BTreeSet<Jid>,
     next_check: Instant,
 }
 
-/// Node that runs the room.
+/// The location of the room task.
 enum Owner {
     Unknown,
     Here(RoomHandle),
@@ -105,7 +107,8 @@ impl Relay {
         }
     }
 
-    /// Handles events until nobody here uses the room. Most of the time the task waits, so the work is on the heap.
+    /// Handles events until the room is no longer used on this node. The handler futures are boxed to keep the mostly
+    /// idle task small.
     pub(crate) async fn run(mut self: Box<Self>) {
         loop {
             if Instant::now() >= self.next_check {
@@ -130,10 +133,10 @@ impl Relay {
         }
     }
 
-    /// Removes the sessions that this node does not have, or whose clients have not entered the room. That happens if a
-    /// session is lost, and its client binds the same resource again. Nobody would tell the room of its end.
+    /// Removes recorded sessions that do not exist on this node or have not joined the room.
     ///
-    /// A session has to fail two checks. So it has time to be adopted, to move, or to leave by itself.
+    /// This happens when a session is lost and its client binds the same resource again, in which case nothing else
+    /// notifies the room. A session must fail two consecutive checks, which gives it time to be adopted, move or leave.
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
         let is_here = |session: &SessionRecord| {
@@ -141,10 +144,11 @@ impl Relay {
             let Some(client) = clients.iter().find(|client| client.jid == session.jid) else {
                 return false;
             };
-            // The room may have assigned another nickname.
+            // The room may have assigned a different nickname than the client requested.
             (self.room.with_resource(&session.nick)).is_ok_and(|occupant| client.has_directed(&occupant))
                 || client.directed().iter().any(|to| to.bare_str() == self.room.as_str())
         };
+
         let sessions = self.record.sessions.values();
         let abandoned =
             sessions.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_here(it));
@@ -157,7 +161,7 @@ impl Relay {
         }
     }
 
-    /// Whether the room has ended, and nobody here wants it.
+    /// Returns whether the room task has exited and nothing on this node needs the room.
     fn has_no_room(&self) -> bool {
         matches!(self.owner, Owner::Unknown) && self.search.is_none() && self.is_unused()
     }
@@ -189,7 +193,7 @@ impl Relay {
         }
     }
 
-    /// Ends the room if it runs here. Otherwise its owner is asked to serve the remote occupants of this node.
+    /// Stops the room if this node owns it. Otherwise asks the owner to adopt this node's remote occupants.
     async fn stop(&mut self) {
         if matches!(self.owner, Owner::Here(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
             return self.tell_room(RoomEvent::Stop);
@@ -210,12 +214,12 @@ impl Relay {
 
     fn tell_room(&self, event: RoomEvent) {
         if let Owner::Here(room) = &self.owner {
-            // A room that has ended needs no events.
+            // A send error means that the room has stopped and no longer needs the event.
             let _ = room.send(&self.cx, event);
         }
     }
 
-    /// Sends a client's stanza to the owner, and keeps it until that has handled it. Returns its number.
+    /// Sends a client's stanza to the owner and buffers it until it is acked. Returns the request number.
     async fn forward(&mut self, from: ClientStanza) -> i64 {
         let ClientStanza {
             stanza,
@@ -239,8 +243,9 @@ impl Relay {
             ack_guard,
             _reserved: reserved,
         });
+
         match self.owner {
-            // The search sends it.
+            // The request is sent when the scheduled lookup completes.
             Owner::Unknown if self.search.is_some() => {}
             Owner::Unknown => self.find_owner().await,
             _ => self.send_or_search(content),
@@ -252,7 +257,7 @@ impl Relay {
         match (content, node) {
             (Content::Update(update), _) if self.is_owner(node) => self.deliver(update).await,
             (Content::Update(update), node) if matches!(self.owner, Owner::Unknown) => {
-                // A session has moved here from another node. A room of this one has just ended.
+                // Either a session has moved here from a peer, or a local room task has just exited.
                 if let Some(node) = node {
                     self.owner = Owner::There(node);
                 }
@@ -261,10 +266,10 @@ impl Relay {
                     self.report_to_owner(false);
                 }
             }
-            // It was sent before another node took over, which knows everything that matters.
+            // A stale update from a previous owner. The current owner has all the state that matters.
             (Content::Update(_), _) => {}
             (Content::NotOwner, _) if self.is_owner(node) => self.lose_owner(),
-            // The node owns the room no more, or this one runs it anew already.
+            // Stale: the relay has already switched to another owner, possibly this node.
             (Content::NotOwner, _) => {}
             (Content::Claimed { is_repeated }, Some(node)) => self.follow(node, is_repeated),
             (Content::Moved { session, from }, _) => self.begin_arrival(session, from),
@@ -286,7 +291,7 @@ impl Relay {
         }
     }
 
-    /// Whether a message of the owner is from this node. A room on this node has no number there.
+    /// Returns whether `node` is the current owner. `None` denotes the room task on this node.
     fn is_owner(&self, node: Option<u64>) -> bool {
         match &self.owner {
             Owner::Unknown => false,
@@ -295,29 +300,29 @@ impl Relay {
         }
     }
 
-    /// The owner has given the room up.
+    /// Handles the current owner's release of the room.
     fn lose_owner(&mut self) {
         if matches!(&self.owner, Owner::Here(room) if !room.has_ended()) {
-            // That was the former task. This node runs the room anew already.
+            // The notice came from the previous task; this node has already restarted the room.
             return;
         }
         self.owner = Owner::Unknown;
         match self.next_owner.take() {
             Some(next) => self.follow(next, true),
             None if self.is_unused() => {}
-            // The other nodes have to learn of it, too.
+            // Give the release time to propagate to the other nodes.
             None => self.search_after(RELEASE_DELAY),
         }
     }
 
-    /// Another node says that it owns the room.
+    /// Handles a peer's announcement that it now owns the room.
     fn follow(&mut self, node: u64, is_repeated: bool) {
         let must_wait = match &self.owner {
             Owner::Unknown => false,
             Owner::Here(_) => true,
             Owner::There(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
         };
-        // The former owner sends its last stanzas, and then says that it is none any more.
+        // Defer the switch until the previous owner has sent its final updates, followed by `NotOwner`.
         if must_wait && !is_repeated {
             self.next_owner = Some(node);
             return;
@@ -340,6 +345,7 @@ impl Relay {
             Owner::There(owner) if !is_new_here && self.cx.nodes().contains(owner) => return,
             Owner::Unknown | Owner::There(_) => {}
         }
+
         self.owner = Owner::Unknown;
         if let Some(next) = self.next_owner.take() {
             return self.follow(next, true);
@@ -349,7 +355,8 @@ impl Relay {
         }
     }
 
-    /// Delay before this node claims a room that has lost its owner. A room that somebody uses does not wait.
+    /// Returns how long to wait before claiming a room that lost its owner. There is no delay if requests are pending
+    /// or the room already has an owner.
     fn claim_delay(&self) -> Duration {
         let is_urgent = !self.waiting.is_empty() || self.shared.ownership.owner(self.room.as_str()).is_some();
         let me = self.cx.node();
@@ -366,9 +373,9 @@ impl Relay {
         self.search = Some((Instant::now() + delay, self.cx.begin_work()));
     }
 
-    /// Finds the node that runs the room. If there is none, this node runs it.
+    /// Looks up the room's owner, and claims the room for this node if there is none.
     async fn find_owner(&mut self) {
-        // Ends the work only when the next search is planned.
+        // Hold the work guard until any follow-up lookup has been scheduled.
         let _search = self.search.take();
         let me = self.cx.node();
         let known = self
@@ -394,8 +401,8 @@ impl Relay {
         }
     }
 
-    /// Tells an owner who is in the room on this node, and sends it everything that is not handled. An owner that has
-    /// not asked need not know that nobody is here.
+    /// Sends this node's record to the owner, followed by all unacked requests. An empty record is sent only if the
+    /// owner requested a report.
     fn report_to_owner(&mut self, is_asked: bool) {
         self.me = self.cx.node();
         let reports = match is_asked || !self.record.sessions.is_empty() {
@@ -416,7 +423,7 @@ impl Relay {
         }
     }
 
-    /// Sends something to the owner. If that is not possible, the owner is looked for again.
+    /// Sends `content` to the owner, or schedules a new owner lookup if that fails.
     fn send_or_search(&mut self, content: Content) {
         let is_sent = match &self.owner {
             Owner::Unknown => false,
@@ -432,7 +439,7 @@ impl Relay {
         }
     }
 
-    /// Applies an update of the owner, and delivers its stanzas.
+    /// Applies an update from the owner, delivers its stanzas, and releases the requests that it acks.
     async fn deliver(&mut self, update: Update) {
         if update.is_new {
             self.record = Record::default();
@@ -442,11 +449,13 @@ impl Relay {
         }
         self.slow_readers.update(&update);
         self.record.apply(update.knowledge);
+
         self.reading_time.begin(&update.deliveries, Instant::now());
         let is_plain = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
         for together in update.deliveries.chunk_by(|one, next| is_plain(one) && is_plain(next)) {
             self.deliver_together(together).await;
         }
+
         let is_done = |waiting: &Waiting| Some(waiting.request.origin.number) <= update.done;
         while self.waiting.front().is_some_and(is_done) {
             if let Some(ack_guard) = self.waiting.pop_front().and_then(|waiting| waiting.ack_guard) {
@@ -455,8 +464,8 @@ impl Relay {
         }
     }
 
-    /// Delivers stanzas with the same recipients and the same initiator. Each client gets all of them before the next one
-    /// gets any, so that they leave in one write.
+    /// Delivers stanzas that share the same recipients and initiator. Each client gets the whole batch in turn, so that
+    /// it can be flushed in a single write.
     async fn deliver_together(&mut self, deliveries: &[Delivery]) {
         let Some(Delivery { to, initiator, .. }) = deliveries.first() else {
             return;
@@ -473,6 +482,7 @@ impl Relay {
             .iter()
             .map(|delivery| self.slow_readers.count(&delivery.stanza))
             .collect();
+
         for recipient in to {
             for (Delivery { stanza, .. }, is_checked) in deliveries.iter().zip(&checks) {
                 if stanza.kind == Kind::Message(MessageType::Error) {
@@ -492,15 +502,20 @@ impl Relay {
                     self.remove_slow_reader(recipient.clone()).await;
                     continue;
                 }
-                let stranger = stranger.filter(|_| !should_store(stanza));
+                let stranger = match stranger {
+                    Some(sender) if !should_store(stanza) => Some(sender),
+                    _ => None,
+                };
                 self.send_to_client(&cx, stranger, stanza.clone().to(recipient.clone()))
                     .await;
             }
         }
     }
 
-    /// Delivers a bounce through the guard of its message, so that the acknowledgement cannot overtake it. Returns false
-    /// if no such message is waiting. If IDs repeat, the oldest match also holds back the later ones.
+    /// Delivers a bounce through the original message's ack guard, so that the ack cannot overtake it.
+    ///
+    /// Returns `false` if no unacked message matches. With duplicate IDs, the oldest match also holds back the later
+    /// ones.
     fn try_bounce(&self, error: &Stanza) -> bool {
         self.waiting.iter().any(|Waiting { request, ack_guard, .. }| {
             let sent = &request.stanza;
@@ -537,7 +552,7 @@ impl Relay {
         }
     }
 
-    /// Lets stanzas for a client that has moved here wait for those that its former node still delivers.
+    /// Starts buffering stanzas for a session that has moved here, until its previous node finishes delivering.
     fn begin_arrival(&mut self, session: Jid, from: u64) {
         if !self.cx.nodes().contains(&from) || !self.arrivals.begin(&session) {
             return;
@@ -549,7 +564,8 @@ impl Relay {
         });
     }
 
-    /// The room sends a client nothing more by way of this node. If it has moved, its new node waits for that.
+    /// Flushes a session that is no longer served through this node. If the session has moved, notifies its new node
+    /// that delivery is complete.
     async fn end_visit(&mut self, session: &Jid) {
         let stanzas = self.arrivals.end(session);
         self.send_all(session, stanzas).await;
@@ -564,7 +580,8 @@ impl Relay {
     }
 }
 
-/// Decides on a stanza of a stranger for one client, as if it came directly. The router sees only the room.
+/// Filters a stranger's stanza as if it had been sent to the client directly. The router cannot do this itself, because
+/// it sees the room as the sender.
 fn admit(cx: &Context, stranger: &Jid, stanza: &Stanza) -> FilterResult {
     let Some(to) = &stanza.to else {
         return FilterResult::Continue;

@@ -1,4 +1,4 @@
-//! The relays of this node: one task for each room that somebody here uses.
+//! Registry of this node's relay tasks, one for each room in use.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,15 +15,15 @@ use crate::{
     wire::{Content, Delivery},
 };
 
-/// An event that waits for a task. The work counts as unfinished until the task has handled it.
+/// An event in a task's queue. It counts as outstanding work until the task has handled it.
 pub(crate) struct QueuedEvent<T> {
     pub(crate) event: T,
     pub(crate) work: WorkGuard,
 }
 
-/// Events for a task. They are boxed, because a channel keeps room for up to 128 of them.
+/// A task's event queue. Events are boxed because the channel retains capacity for up to 128 of them.
 pub(crate) type Events<T> = UnboundedReceiver<Box<QueuedEvent<T>>>;
-/// Sender of [`Events`].
+/// The sending half of [`Events`].
 pub(crate) type EventSender<T> = UnboundedSender<Box<QueuedEvent<T>>>;
 
 impl<T> QueuedEvent<T> {
@@ -33,43 +33,43 @@ impl<T> QueuedEvent<T> {
     }
 }
 
-/// Event for a relay.
+/// Input to a relay task.
 pub(crate) enum RelayEvent {
-    /// A stanza of a client, or of the server in its name.
+    /// A stanza sent by a client, or by the server on its behalf.
     Stanza(ClientStanza),
-    /// A message of another node, or of the room on this one, which has no number here.
+    /// A message from a peer, or from the local room task if `node` is `None`.
     Packet { node: Option<u64>, content: Content },
-    /// Other nodes have died, or this one has another number.
+    /// Peers have failed, or this node's ID has changed.
     NodesChanged,
-    /// Stanzas of the room on this node that a node which is gone has not got.
+    /// Stanzas from the local room task that never reached a failed peer.
     Undelivered { node: u64, deliveries: Vec<Delivery> },
-    /// The room may have no owner after a crash. Finds one.
+    /// Find or become the owner of a room that a crash may have orphaned.
     Check,
-    /// The former node of a client that has moved here has had enough time to deliver everything.
+    /// Timed out waiting for a moved session's previous node to finish delivering.
     ArrivalTimeout(Jid),
     /// An account or a domain was deleted.
     Forget(Jid),
-    /// Groups have changed. It has their affiliations with many rooms, if the database has answered.
+    /// Groups have changed. Carries the prefetched group affiliations, unless the query failed.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
-    /// The block list of the server has grown. The room answers with the number of removed occupants.
+    /// Entries were added to the server's blocklist. The room replies with the number of occupants it removed.
     RemoveBlocked(UnboundedSender<u64>),
-    /// This node stops.
+    /// The node is shutting down, or no longer serves the room's domain.
     Stop,
 }
 
-/// A stanza on its way to a room.
+/// An inbound stanza, with the resources it holds until the room handles it.
 pub(crate) struct ClientStanza {
     pub(crate) stanza: Stanza,
-    /// Delays the acknowledgement until the room has handled the stanza.
+    /// Delays the stream management ack until the room has handled the stanza.
     pub(crate) ack_guard: Option<AckGuard>,
-    /// Dropped with the stanza.
+    /// Queue capacity, released when the stanza is dropped.
     pub(crate) reserved: Reserved,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
 }
 
 impl ClientStanza {
-    /// A stanza that a relay sends in the name of a client.
+    /// Wraps a stanza that the relay generates on a client's behalf.
     pub(crate) fn of_server(stanza: Stanza) -> Self {
         Self {
             stanza,
@@ -80,7 +80,7 @@ impl ClientStanza {
     }
 }
 
-/// All relays.
+/// Handles to the running relays, keyed by room JID.
 #[derive(Default)]
 pub(crate) struct Relays(Mutex<HashMap<Jid, Entry>>);
 
@@ -90,14 +90,14 @@ struct Entry {
 }
 
 impl Relays {
-    /// Passes an event to the relay of a room, which is started if necessary.
+    /// Sends an event to a room's relay, starting the relay if necessary.
     pub(crate) fn send(&self, cx: &Context, shared: &Arc<Shared>, room: &Jid, event: RelayEvent) {
         let mut relays = self.0.lock();
         let entry = get_or_start(&mut relays, cx, shared, room);
         entry.send(cx, event);
     }
 
-    /// Passes a client's stanza to the relay of a room.
+    /// Takes the stanza out of `flow` and sends it to the room's relay.
     pub(crate) fn send_stanza(
         &self,
         cx: &Context,
@@ -115,12 +115,12 @@ impl Relays {
         self.send(cx, shared, room, RelayEvent::Stanza(stanza));
     }
 
-    /// The queue of a room; `None` if it has no relay.
+    /// Returns a room's queue, or `None` if it has no relay on this node.
     pub(crate) fn queue_of(&self, room: &Jid) -> Option<Queue> {
         self.0.lock().get(room).map(|entry| entry.queue.clone())
     }
 
-    /// Passes an event to a relay that exists. Returns false if there is none.
+    /// Sends an event to a room's relay without starting one. Returns `false` if there is none.
     pub(crate) fn notify(&self, cx: &Context, room: &Jid, event: RelayEvent) -> bool {
         let relays = self.0.lock();
         let entry = relays.get(room);
@@ -130,21 +130,22 @@ impl Relays {
         entry.is_some()
     }
 
-    /// Passes an event to all relays.
+    /// Sends an event to every running relay.
     pub(crate) fn notify_all(&self, cx: &Context, event: impl Fn() -> RelayEvent) {
         for entry in self.0.lock().values() {
             entry.send(cx, event());
         }
     }
 
-    /// Tells the relays of a domain that its rooms are no longer served.
+    /// Notifies the relays for `domain` that its rooms are no longer served.
     pub(crate) fn stop_domain(&self, cx: &Context, domain: &str) {
         for (_, entry) in self.0.lock().iter().filter(|(room, _)| room.domain() == domain) {
             entry.send(cx, RelayEvent::Stop);
         }
     }
 
-    /// Removes a relay that ends. Returns false if it has got another event in the meantime.
+    /// Unregisters a relay that is about to exit. Returns `false` if it must keep running because another event has
+    /// arrived.
     pub(crate) fn end(&self, room: &Jid, events: &Events<RelayEvent>) -> bool {
         let mut relays = self.0.lock();
         let is_unused = events.is_empty();
@@ -156,7 +157,7 @@ impl Relays {
 }
 
 fn get_or_start<'a>(relays: &'a mut HashMap<Jid, Entry>, cx: &Context, shared: &Arc<Shared>, room: &Jid) -> &'a Entry {
-    // The former relay may have ended by a panic.
+    // Replace a relay that panicked.
     if relays.get(room).is_some_and(|entry| entry.events.is_closed()) {
         relays.remove(room);
     }
@@ -164,7 +165,7 @@ fn get_or_start<'a>(relays: &'a mut HashMap<Jid, Entry>, cx: &Context, shared: &
 }
 
 fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
-    // `Queue` bounds the stanzas in the channel, and all other events answer them or are rare.
+    // Effectively bounded: `Queue` limits stanzas, and all other events are either responses to them or rare.
     let (events, receiver) = unbounded_channel();
     let relay = Relay::new(cx.clone(), Arc::clone(shared), room.clone(), receiver);
     tokio::spawn(Box::new(relay).run());
@@ -176,7 +177,7 @@ fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
 
 impl Entry {
     fn send(&self, cx: &Context, event: RelayEvent) {
-        // A relay ends only after it was removed, or by a panic.
+        // This fails only if the relay panicked, since a relay unregisters before it exits.
         let _ = self.events.send(QueuedEvent::new(cx, event));
     }
 }

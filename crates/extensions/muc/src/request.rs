@@ -1,4 +1,4 @@
-//! Stanzas for a room, decoded. Everything behind this file works with [`Request`].
+//! Parses stanzas addressed to a room into a typed [`Request`], which all later stages operate on.
 
 use jiff::Timestamp;
 use protocol::{
@@ -19,44 +19,44 @@ use crate::{
     nickname::Nickname,
 };
 
-/// Maximum number of invitations in one message. The room looks each account up before it goes on.
+/// Maximum number of invitations per message. The room is blocked while it looks up each invitee.
 const INVITATIONS_MAX: usize = 50;
-/// Maximum number of changes in one request. Everybody may get a stanza for each.
+/// Maximum number of role and affiliation changes per request. Each can trigger a broadcast.
 pub(crate) const CHANGES_MAX: usize = 1000;
-/// Largest presence, in bytes. Everybody who enters gets that of all others.
+/// Maximum presence size. Every joining user receives the presence of all occupants.
 const PRESENCE_MAX_BYTES: usize = 16 * 1024;
-/// Longest reason for a change, in bytes. The room keeps the reasons of bans. SQLite would need a page of 4 KB for each
-/// row above 1,000 bytes.
+/// Maximum length of the reason for a change. Ban reasons are stored, and SQLite would use an extra 4 KB page for each
+/// row over 1,000 bytes.
 const REASON_MAX_BYTES: usize = 500;
-/// Longest text of an invitation or of the answer to one, in bytes. The room sends it in its own name.
+/// Maximum length of the text in an invitation or decline, which the room sends from its own JID.
 const INVITATION_MAX_BYTES: usize = 2000;
 
-/// Request to a room.
+/// A parsed stanza addressed to a room or one of its occupants.
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// Nothing that the room answers.
+    /// A stanza that the room silently drops.
     Ignore,
-    /// A stanza of the room did not reach this client.
+    /// A bounce: one of the room's stanzas did not reach the sender.
     Undelivered,
-    /// The policy or the quota of this client's user has refused a message from the occupant with this nickname.
+    /// The sender's policy or quota rejected a message from the occupant with this nickname.
     Refusal(String),
     Presence(PresenceRequest),
     Message(MessageRequest),
     Iq(IqRequest),
 }
 
-/// Presence, sent to a nickname in the room.
+/// A presence addressed to an occupant JID.
 #[derive(Debug)]
 pub(crate) enum PresenceRequest {
-    /// XEP-0045 §7.2.
+    /// Joins the room (XEP-0045 §7.2).
     Join(Join),
-    /// §7.6 and §7.7: changes the nickname, the availability, or both.
+    /// Changes the nickname, availability, or both (§7.6, §7.7).
     Update(Nickname),
-    /// §7.14.
+    /// Leaves the room (§7.14).
     Leave,
 }
 
-/// Request to enter a room.
+/// The parameters of a join presence.
 #[derive(Debug)]
 pub(crate) struct Join {
     pub(crate) nick: Nickname,
@@ -64,59 +64,59 @@ pub(crate) struct Join {
     pub(crate) history: HistoryLimits,
 }
 
-/// Limits for old messages that a client asks for (§7.2.14).
+/// Client-requested limits on the discussion history (§7.2.14).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct HistoryLimits {
-    /// Bytes of all stanzas. The XEP says characters.
+    /// Maximum total size. The XEP specifies characters, but bytes are counted instead.
     pub(crate) bytes: Option<usize>,
     pub(crate) stanzas: Option<usize>,
     /// Maximum age.
     pub(crate) secs: Option<u32>,
-    /// Earliest time.
+    /// Earliest timestamp to include.
     pub(crate) since: Option<Timestamp>,
 }
 
-/// A message.
+/// The action requested by a message stanza.
 #[derive(Debug)]
 pub(crate) enum MessageRequest {
-    /// §7.4: to everybody.
+    /// Sends a message to all occupants (§7.4).
     Speak,
-    /// To everybody, from a program that is not in the room. It may ask for a nickname.
+    /// Sends a message to all occupants from an API client that has not joined, optionally under a chosen nickname.
     Post(Option<Nickname>),
-    /// XEP-0424: takes back the sender's message with this ID. Everybody gets the message that says so.
+    /// Retracts the sender's message with this ID and broadcasts the retraction (XEP-0424).
     Retract(String),
-    /// §8.1.
+    /// Changes the room subject (§8.1).
     ChangeSubject,
-    /// §7.5: to the occupant with this nickname.
+    /// Sends a private message to the occupant with this nickname (§7.5).
     WritePrivately(String),
-    /// §7.8.2.
+    /// Sends mediated invitations (§7.8.2).
     Invite(Vec<Invitation>),
-    /// §7.8.2: answer to the inviter.
+    /// Declines an invitation (§7.8.2).
     Decline(Invitation),
-    /// §7.13, §8.6 and §9.9: requests for voice, and decisions on requests.
+    /// Requests voice, or decides on a voice or registration request (§7.13, §8.6, §9.9).
     SubmitForm(Form),
 }
 
-/// An invitation, or the answer to one.
+/// The contents of an `<invite/>` or `<decline/>` element.
 #[derive(Debug, Clone)]
 pub(crate) struct Invitation {
     pub(crate) to: Jid,
     pub(crate) reason: Option<String>,
-    /// `<continue/>`: the room continues a chat of two (§7.9).
+    /// The `<continue/>` element, present if the room continues a one-to-one chat (§7.9).
     pub(crate) continuation: Option<Element>,
 }
 
-/// An IQ.
+/// The action requested by an IQ stanza.
 #[derive(Debug)]
 pub(crate) enum IqRequest {
-    /// To the client of the occupant with this nickname (§17.4).
+    /// A request to forward to the occupant with this nickname (§17.4).
     ToOccupant(String),
-    /// Answer of a client to such a request of the occupant with this nickname.
+    /// A response to route back to the occupant with this nickname.
     AnswerToOccupant(String),
     Ping,
     Info(Option<String>),
     Items(Option<String>),
-    /// Reads the list of an affiliation or a role.
+    /// Retrieves an affiliation or role list.
     ReadList(Item),
     ChangeLists(Vec<Item>),
     ReadConfiguration,
@@ -128,34 +128,34 @@ pub(crate) enum IqRequest {
     Unregister,
     ReadAvatar,
     SetAvatar(Element),
-    /// XEP-0425: retracts the message of somebody else.
+    /// Retracts another user's message (XEP-0425).
     Moderate {
         message: LogId,
         reason: Option<String>,
     },
-    /// XEP-0050.
+    /// Executes an ad hoc command (XEP-0050).
     RunCommand(Command),
-    /// XEP-0313.
+    /// Queries the room's archive (XEP-0313).
     QueryArchive,
-    /// An administrator of the server creates the room.
+    /// Creates the room on behalf of a server administrator.
     Create {
         owner: Jid,
         form: Form,
     },
-    /// An administrator of the server has deleted all messages before this one.
+    /// Evicts the messages before this ID, which a server administrator has deleted.
     ForgetMessages(LogId),
-    /// An administrator of the server changes the subject.
+    /// Sets the subject on behalf of a server administrator.
     SetSubject(String),
-    /// An import has changed the room in the database.
+    /// Reloads the room after an import changed it in the database.
     Reload,
-    /// The service asks who would receive a private message from `sender` to this nickname.
+    /// Resolves the user who would receive a private message from `sender` to `nick`. Sent only by the MUC service.
     Resolve {
         sender: Jid,
         nick: String,
     },
 }
 
-/// Parameters of a destruction (§10.9).
+/// The contents of a `<destroy/>` element (§10.9).
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Destruction {
     /// Room that replaces this one.
@@ -165,10 +165,10 @@ pub(crate) struct Destruction {
 }
 
 impl Request {
-    /// Decodes a stanza for a room or for one of its nicknames.
+    /// Parses a stanza addressed to `room` or to one of its occupant JIDs.
     ///
     /// # Errors
-    /// If the stanza makes no sense for a room.
+    /// Fails if the stanza is malformed, too large or unsupported.
     pub(crate) fn decode(stanza: &Stanza, room: &Jid) -> Result<Self, StanzaError> {
         let nick = stanza.to.as_ref().and_then(Jid::resource);
         Ok(match stanza.kind {
@@ -186,11 +186,11 @@ impl Request {
             Kind::Presence(_) => Self::Ignore,
             Kind::Message(kind) => Self::Message(match nick {
                 Some(_) if kind == MessageType::Groupchat => {
-                    return Err(bad_request("a message for one occupant cannot have the type groupchat"));
+                    return Err(bad_request("a private message must not be of type groupchat"));
                 }
                 Some(nick) => MessageRequest::WritePrivately(nick.to_owned()),
                 None if kind == MessageType::Groupchat => public_message(stanza, room)?,
-                // Nobody waits for an answer to a headline.
+                // Senders of headlines do not expect a reply.
                 None if kind == MessageType::Headline => return Ok(Self::Ignore),
                 None => message_to_room(stanza)?,
             }),
@@ -214,7 +214,7 @@ fn too_much(text: &'static str) -> StanzaError {
 
 fn available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<PresenceRequest, StanzaError> {
     // §7.2.1.
-    let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is needed"))?;
+    let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is required"))?;
     let nick = Nickname::parse(nick, room)?;
     if stanza.size() > PRESENCE_MAX_BYTES {
         return Err(too_much("the presence is too large for a room"));
@@ -261,13 +261,13 @@ fn public_message(stanza: &Stanza, room: &Jid) -> Result<MessageRequest, StanzaE
     Ok(retraction::retracted_id(stanza).map_or(MessageRequest::Speak, MessageRequest::Retract))
 }
 
-/// Messages for the room itself that are not of the type groupchat.
+/// Parses a non-groupchat message addressed to the room: an invitation, a decline or a form submission.
 fn message_to_room(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
     if let Some(x) = stanza.find("x", ns::MUC_USER).map(Child::to_element) {
         let all = |name| x.elements().filter(move |child| child.is(name, ns::MUC_USER));
         let invitations: Vec<_> = all("invite").map(Invitation::parse).collect::<Result<_, _>>()?;
         if invitations.len() > INVITATIONS_MAX {
-            return Err(too_much("too many people are invited at once"));
+            return Err(too_much("too many invitations in one message"));
         }
         if !invitations.is_empty() {
             return Ok(MessageRequest::Invite(invitations));
@@ -279,7 +279,7 @@ fn message_to_room(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
     let form = stanza.find("x", ns::DATA_FORMS).map(Child::to_element);
     match form.as_ref().and_then(Form::parse) {
         Some(form) if form.kind == FormKind::Submit => Ok(MessageRequest::SubmitForm(form)),
-        _ => Err(bad_request("messages for everybody need the type groupchat")),
+        _ => Err(bad_request("a message to the room must be of type groupchat")),
     }
 }
 
@@ -293,14 +293,14 @@ impl Invitation {
         }
         Ok(Self {
             to: to
-                .ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "the address is missing or invalid"))?,
+                .ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "the chat address is missing or invalid"))?,
             reason,
             continuation: continuation.map(|_| Element::new("continue", ns::MUC_USER).maybe_attr("thread", thread)),
         })
     }
 }
 
-/// Text of a child in the same namespace; `None` if it is empty.
+/// Returns the text of the child `name` in the element's namespace, or `None` if it is missing or empty.
 fn text_of(element: &Element, name: &str) -> Option<String> {
     let text = element.find(name, &element.ns)?.own_text();
     (!text.is_empty()).then_some(text)
@@ -342,7 +342,7 @@ fn lists(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     let items = payload.elements().filter(|item| item.is("item", ns::MUC_ADMIN));
     let mut items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
     if items.len() > CHANGES_MAX {
-        return Err(too_much("too many changes at once; send them in several requests"));
+        return Err(too_much("too many changes; split them across several requests"));
     }
     let mut reasons = items.iter().filter_map(|item| item.reason.as_deref());
     if reasons.any(|reason| reason.len() > REASON_MAX_BYTES) {
@@ -356,7 +356,7 @@ fn lists(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
         (Some(item), false) if items.is_empty() && (item.affiliation.is_some() || item.role.is_some()) => {
             Ok(IqRequest::ReadList(item))
         }
-        _ => Err(bad_request("an item with an affiliation or a role is needed")),
+        _ => Err(bad_request("an item with an affiliation or role is required")),
     }
 }
 
@@ -381,7 +381,7 @@ fn moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaE
     if !moderate.elements().any(is_retract) {
         return Err(Condition::FeatureNotImplemented.into());
     }
-    let id = id.ok_or_else(|| bad_request("the message's id is missing"))?;
+    let id = id.ok_or_else(|| bad_request("the message ID is missing"))?;
     Ok(IqRequest::Moderate {
         message: id.parse().map_err(|_| Condition::ItemNotFound)?,
         reason: text_of(moderate, "reason"),
@@ -393,7 +393,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// Condition of the error for a stanza.
+    /// Returns the error condition if the stanza fails to parse as a request.
     fn refusal(xml: &str) -> Option<Condition> {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();

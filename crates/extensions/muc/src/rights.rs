@@ -1,5 +1,5 @@
-//! Permissions of occupants of a room (XEP-0045 §5). The rights are one table; changes of roles and affiliations have two
-//! rules of their own.
+//! Room permissions (XEP-0045 §5). Most are defined by a rule table; role and affiliation changes have dedicated
+//! checks.
 
 use protocol::{
     Condition, StanzaError,
@@ -8,7 +8,7 @@ use protocol::{
 
 use crate::config::Config;
 
-/// Something that not everybody may do.
+/// An action that requires permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Right {
     Speak,
@@ -18,21 +18,21 @@ pub(crate) enum Right {
     WritePrivately,
     Invite,
     ChangeNickname,
-    /// Show a status text to the others.
+    /// Include a status message in broadcast presence.
     ShowStatus,
     RequestVoice,
-    /// Send requests to the clients of others.
+    /// Send IQs to other occupants.
     QueryOccupants,
     ListOccupants,
     SeeAddresses,
     ReadArchive,
-    /// Get the messages of the room without being in it.
+    /// Receive the room's messages without being in it.
     ReadWhileAbsent,
-    /// Retract the messages of others.
+    /// Retract other users' messages.
     ModerateMessages,
-    /// Read the lists of moderators, participants and visitors.
+    /// Retrieve the moderator, participant and visitor lists.
     ReadRoles,
-    /// Read the lists of members, administrators and owners.
+    /// Retrieve the member, admin and owner lists.
     ReadMembers,
     ReadBans,
     EnterFullRoom,
@@ -40,14 +40,14 @@ pub(crate) enum Right {
     Configure,
 }
 
-/// Role and affiliation of a user. The role is `None` outside of the room.
+/// A user's role and affiliation. Non-occupants have the role `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Privileges {
     pub(crate) role: Role,
     pub(crate) affiliation: Affiliation,
 }
 
-/// Gives a right to everybody with at least this role and this affiliation, in rooms where `applies` is true.
+/// Grants `right` to users with at least this role and affiliation, provided that `applies` returns true.
 struct Rule {
     right: Right,
     role: Role,
@@ -68,7 +68,7 @@ fn always(_: &Config, _: Role) -> bool {
     true
 }
 
-/// All rights. One matching rule is enough. Banned users have none, because their affiliation is below `None`.
+/// A right is granted if any rule matches. Banned users match none, because `Outcast` ranks below `None`.
 const RULES: &[Rule] = {
     use Affiliation::{Admin, Member, Owner};
     use Right::*;
@@ -108,7 +108,7 @@ const RULES: &[Rule] = {
         rule(SeeAddresses, Visitor, ANYBODY, |room, _| room.is_non_anonymous()),
         rule(ReadArchive, Visitor, ANYBODY, always),
         rule(ReadArchive, OUTSIDE, Owner, always),
-        // XEP-0313 §6.1.2: only users who may enter. All but owners need the password for that.
+        // XEP-0313 §6.1.2: restricted to users who may join, and only owners can join without the password.
         rule(ReadArchive, OUTSIDE, Member, |room, _| !room.is_password_protected),
         rule(ReadArchive, OUTSIDE, ANYBODY, |room, _| {
             !room.is_members_only && !room.is_password_protected
@@ -119,11 +119,11 @@ const RULES: &[Rule] = {
         rule(ReadRoles, Moderator, ANYBODY, always),
         rule(ReadRoles, OUTSIDE, Admin, always),
         rule(ReadMembers, OUTSIDE, Admin, always),
-        // The lists have real addresses.
+        // These lists reveal real JIDs.
         rule(ReadMembers, Visitor, ANYBODY, |room, role| {
             room.list_roles.contains(&role) && (role == Moderator || room.is_non_anonymous())
         }),
-        // §9.5: a member may read them from outside, too.
+        // §9.5: members may also retrieve them without joining.
         rule(ReadMembers, OUTSIDE, Member, |room, role| {
             role == Role::None && room.is_non_anonymous()
         }),
@@ -135,7 +135,7 @@ const RULES: &[Rule] = {
 };
 
 impl Privileges {
-    /// Whether somebody with this role and affiliation has the right.
+    /// Returns whether these privileges grant `right` under the given room configuration.
     pub(crate) fn may(self, right: Right, room: &Config) -> bool {
         RULES.iter().any(|rule| {
             rule.right == right
@@ -146,10 +146,10 @@ impl Privileges {
     }
 }
 
-/// Checks whether `actor` may give `target` the role `new`; `None` is a kick.
+/// Checks that `actor` may change the role of `target` to `new`. `Role::None` is a kick.
 ///
 /// # Errors
-/// `forbidden` if the actor may not change such roles at all, `not-allowed` if the target is protected.
+/// Returns `forbidden` if the actor may not make this kind of change, and `not-allowed` if the target is protected.
 pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role) -> Result<(), StanzaError> {
     let is_admin = actor.affiliation >= Affiliation::Admin;
     if !is_admin && actor.role < Role::Moderator {
@@ -165,10 +165,10 @@ pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role
     if is_protected {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
-            "the affiliation of this occupant is too high for that",
+            "this occupant's affiliation is too high for this change",
         ));
     }
-    // §5.1.3: only administrators make, lower and kick moderators.
+    // §5.1.3: only admins may appoint, demote or kick moderators.
     if !is_admin && (new == Role::Moderator || target.role == Role::Moderator) {
         return Err(Condition::Forbidden.into());
     }
@@ -179,10 +179,10 @@ fn is_at_or_above(target: Privileges, actor: Privileges) -> bool {
     target.affiliation > Affiliation::None && target.affiliation >= actor.affiliation
 }
 
-/// Checks whether somebody with the affiliation `actor` may change an affiliation from `old` to `new`.
+/// Checks that a user with the affiliation `actor` may change an affiliation from `old` to `new`.
 ///
 /// # Errors
-/// `forbidden` if the actor may not grant that affiliation, `not-allowed` if the old one protects the user.
+/// Returns `forbidden` if the actor may not grant `new`, and `not-allowed` if `old` protects the target.
 pub(crate) fn check_affiliation_change(
     actor: Affiliation,
     old: Affiliation,

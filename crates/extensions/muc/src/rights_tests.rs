@@ -1,11 +1,11 @@
-//! Tests of the rights, as tables.
+//! Table-driven tests for room permissions.
 
 use std::collections::BTreeSet;
 
 use super::*;
 use crate::config::Audience;
 
-/// Positions from which each right is checked: outside and inside of the room.
+/// The occupants and non-occupants that each right is checked for.
 const STANDINGS: [(&str, Role, Affiliation); 9] = [
     ("outsider", Role::None, Affiliation::None),
     ("outcast", Role::None, Affiliation::Outcast),

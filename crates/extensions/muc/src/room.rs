@@ -1,22 +1,13 @@
-//! The task that runs a room on the node that owns it.
+//! The task that runs a room on its owner node.
 //!
-//! Stanzas are handled one after another: each is decoded, checked and applied to a copy of the state. Then its changes
-//! are stored. Only after that, others are notified. So everything that somebody has seen is in the database, too.
-//! Only plain messages do not wait for the commit of the one before.
+//! **Invariant:** a change is stored before anyone is notified of it, so the database is never behind what clients have
+//! seen.
 //!
-//! | part | file |
-//! |---|---|
-//! | life of the task | here |
-//! | one request | `requests` |
-//! | storing and distributing the effects | `changes` |
-//! | messages that wait for their commit | `pending` |
-//! | messages in memory | `memory` |
-//! | groups whose members have an affiliation | `groups` |
-//! | users on the block list of the server | `blocked` |
-//! | comparing the room with the database | `resync` |
-//! | taking over from another node, and lost nodes | `takeover` |
-//! | remote and sleeping occupants, who stay when nodes end | `staying` |
-//! | temporary rooms that wait for their occupants to reconnect | `grace` |
+//! Stanzas are handled sequentially. Each is parsed, validated and applied to a copy of the state (`requests`), and the
+//! result is then persisted and distributed (`changes`). Only plain groupchat messages may proceed before the previous
+//! commit has completed (`pending`).
+//!
+//! This module contains the task's lifecycle and event loop. See `takeover` for failover.
 
 mod blocked;
 mod changes;
@@ -68,28 +59,27 @@ use takeover::Takeover;
 pub(crate) use requests::no_such_room;
 pub(crate) use resync::RoomResync;
 
-/// Interval for everything that happens without a stanza.
+/// Interval for periodic housekeeping.
 const TICK: Duration = Duration::from_secs(1);
-/// Time for which a new room waits for its configuration. After it, the room opens with the default configuration
-/// (XEP-0045 §10.1.1).
+/// Time after which a new room that has not been configured unlocks with the default configuration (XEP-0045 §10.1.1).
 const LOCKED_MAX: Duration = Duration::from_secs(300);
 
-/// Event for a room.
+/// Input to a room task.
 #[allow(clippy::large_enum_variant, reason = "nearly all events are packets")]
 pub(crate) enum RoomEvent {
-    /// A request or a report of a node, which may be this one.
+    /// A request or report from a relay, possibly the local one.
     Packet { node: u64, content: Content },
-    /// Other nodes have died, or this one has another number.
+    /// Peers have failed, or this node's ID has changed.
     NodesChanged,
-    /// Stanzas that a node which is gone has not got.
+    /// Stanzas that never reached a failed peer.
     Undelivered { node: u64, deliveries: Vec<Delivery> },
     /// An account or a domain was deleted.
     Forget(Jid),
-    /// Groups have changed. It has their affiliations with many rooms, if the database has answered.
+    /// Groups have changed. Carries the prefetched group affiliations, unless the query failed.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
-    /// The block list of the server has grown. The room answers with the number of removed occupants.
+    /// Entries were added to the server's blocklist. The room replies with the number of occupants it removed.
     RemoveBlocked(UnboundedSender<u64>),
-    /// This node stops. Another node has to run the room.
+    /// This node is shutting down and must release the room to a peer.
     Stop,
 }
 
@@ -104,62 +94,62 @@ pub(crate) struct Room {
     events: Events<RoomEvent>,
     resyncs: resync::Notices,
     state: RoomState,
-    /// `None` while the room does not exist.
+    /// The room's database ID, or `None` if the room does not exist.
     number: Option<RoomNumber>,
-    /// Collects the reports of the nodes during a takeover. `None` when the room is in operation.
+    /// The takeover in progress, or `None` during normal operation.
     takeover: Option<Takeover>,
-    /// Reports that have begun to arrive while the room is in operation.
+    /// Partially received reports from outside a takeover, by node.
     late_reports: BTreeMap<u64, Record>,
-    /// Nodes that have reported or sent a request, with the number of the last request that this task has handled.
+    /// Last request number handled for each node that has reported or sent a request.
     last_requests: BTreeMap<u64, i64>,
-    /// Nodes that have reported, and have got everything since. If a later report lacks something, the node will still
-    /// receive it.
+    /// Nodes that have reported and been sent every update since. Anything missing from a later report is still in
+    /// flight.
     up_to_date_nodes: BTreeSet<u64>,
-    /// Nodes that have missed something, and have to report before they get more.
+    /// Nodes that have missed an update and must report before they receive more.
     lagging_nodes: Vec<u64>,
-    /// Recent messages to everybody, so that none is sent twice.
+    /// Origins of recently broadcast messages, for deduplication.
     messages: VecDeque<Origin>,
     pending: Pending,
-    /// Number of occupants, for administrators.
+    /// The occupant count shown to administrators.
     occupant_count: OccupantCount,
-    /// Memory for the messages in the state.
+    /// Memory reservation for the history cache.
     memory: RoomMemory,
-    /// Record of the occupants, for administrators.
+    /// The join and leave log shown to administrators.
     visits: Visits,
     lasting: Lasting,
-    /// Sessions that the former owner has stored, until the takeover ends.
+    /// Sessions stored by the previous owner node. Consumed when the takeover completes.
     stored_sessions: Vec<StoredSession>,
     missed: Missed,
     absent: AbsentMembers,
-    /// Whether the affiliations by groups have to be read again.
+    /// Whether the inherited affiliations must be reloaded.
     must_read_groups: bool,
     next_tick: Instant,
     empty_since: Instant,
     /// Start of the current [grace period](grace), if any.
     grace_since: Option<Instant>,
-    /// Time at which a new room is opened, if its creator does not configure it.
+    /// Time at which a new room unlocks if its creator has not configured it.
     open_at: Instant,
     is_stopped: bool,
-    /// Whether the claim ended while messages waited for their commit. The next owner sends and confirms them.
+    /// Whether the claim was lost while messages were awaiting commit. The next owner node delivers and acks them.
     has_lost_claim: bool,
 }
 
 impl RoomHandle {
-    /// Returns false if the room has ended.
+    /// Queues an event. Returns `false` if the room task has exited.
     pub(crate) fn send(&self, cx: &Context, event: RoomEvent) -> bool {
         self.0.send(QueuedEvent::new(cx, event)).is_ok()
     }
 
-    /// Whether the task takes no more events.
+    /// Returns whether the task has stopped accepting events.
     pub(crate) fn has_ended(&self) -> bool {
         self.0.is_closed()
     }
 }
 
 impl Room {
-    /// Starts the task. It asks the other nodes for reports; the relay of this node sends its own unasked.
+    /// Spawns the room task, which requests reports from all peers. The local relay must report on its own.
     pub(crate) fn start(cx: &Context, shared: &Arc<Shared>, address: &Jid, claim: Box<dyn RoomClaim>) -> RoomHandle {
-        // The relays bound the number of stanzas.
+        // Effectively bounded, because the relays limit the number of stanzas in flight.
         let (sender, events) = unbounded_channel();
         let room = Self {
             cx: cx.clone(),
@@ -195,15 +185,16 @@ impl Room {
         RoomHandle(sender)
     }
 
-    /// Most of the time the task waits, so the work is on the heap.
+    /// Runs the event loop. The handler futures are boxed to keep the mostly idle task small.
     async fn run(mut self: Box<Self>, starting: WorkGuard) {
         Box::pin(self.load()).await;
         self.limit_messages();
-        // The database may have been unavailable for long.
+        // Recheck the claim, since a database outage may have delayed loading for a long time.
         if self.wait_until_active().await {
             self.begin_takeover();
         }
         drop(starting);
+
         while self.wait_until_active().await {
             tokio::select! {
                 biased;
@@ -242,13 +233,13 @@ impl Room {
         Box::pin(self.end(None)).await;
     }
 
-    /// Whether this task has nothing more to do.
+    /// Returns whether the room was stopped, or does not exist and has no queued events.
     fn is_over(&self) -> bool {
         let is_missing = self.number.is_none() && self.takeover.is_none();
         self.is_stopped || is_missing && self.events.is_empty()
     }
 
-    /// Whether this node still owns the room. Waits while the node is fenced.
+    /// Waits while the node is fenced, then returns whether it still owns the room.
     async fn wait_until_active(&mut self) -> bool {
         if !self.claim.is_valid() {
             self.cx.until_active().await;
@@ -257,10 +248,10 @@ impl Room {
         self.claim.is_valid()
     }
 
-    /// Reads the room from the database. Tries again until that works.
+    /// Loads the room from the database, retrying until it succeeds.
     async fn load(&mut self) {
         while let Err(error) = self.try_load().await {
-            tracing::warn!(target: "muc", room = %self.state.address, %error, "could not read a room; retrying");
+            tracing::warn!(target: "muc", room = %self.state.address, %error, "failed to load room; retrying");
             sleep(TICK).await;
         }
     }
@@ -291,6 +282,7 @@ impl Room {
         ) {
             self.settle().await;
         }
+
         match event {
             RoomEvent::Packet { node, content } => match content {
                 Content::Request(request) => match &mut self.takeover {
@@ -298,7 +290,7 @@ impl Room {
                     None => self.handle_request(node, request).await,
                 },
                 Content::Report(report) => self.on_report(node, report).await,
-                // These are for relays.
+                // Handled by the relay.
                 Content::Claimed { .. }
                 | Content::Update(_)
                 | Content::NotOwner
@@ -310,7 +302,7 @@ impl Room {
             RoomEvent::Forget(address) => self.state.forget(&address),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
             RoomEvent::RemoveBlocked(answer) => {
-                // The block may have stopped waiting.
+                // The caller may have timed out.
                 let _ = answer.send(self.remove_blocked().await);
                 if self.takeover.is_none() {
                     self.delete_if_abandoned().await;
@@ -318,7 +310,7 @@ impl Room {
             }
             RoomEvent::Stop => {
                 self.hand_over();
-                // Without another node, all visits end now. After a pause, they are confirmed once more.
+                // With no peer to continue, all visits end now. Pausing forces one final occupant snapshot.
                 if self.cx.nodes().is_empty() {
                     self.visits.pause();
                     if self.shared.is_stopping() && self.takeover.is_none() {
@@ -333,16 +325,16 @@ impl Room {
         self.note_occupants();
     }
 
-    /// Notes who is in the room, for administrators and for the next owner.
+    /// Records the current occupants for administrators and for the next owner node.
     fn note_occupants(&mut self) {
         if !self.is_stopped {
             self.store_occupants();
         }
         self.occupant_count.set(self.state.occupants.len());
         let is_recorded = self.shared.settings.load().visit_days > 0;
-        match self.number.filter(|_| is_recorded && self.takeover.is_none()) {
-            Some(number) => self.visits.update(&self.cx, number, &self.state.occupants),
-            None => self.visits.pause(),
+        match self.number {
+            Some(number) if is_recorded && self.takeover.is_none() => self.visits.update(&self.cx, number, &self.state.occupants),
+            _ => self.visits.pause(),
         }
     }
 
@@ -357,6 +349,7 @@ impl Room {
         if self.state.is_locked && self.number.is_some() && Instant::now() >= self.open_at {
             self.open().await;
         }
+
         // Unloading during the grace period would restart it at the next load, and the room would never be deleted.
         if !self.state.occupants.is_empty() || self.takeover.is_some() || self.grace_since.is_some() {
             self.empty_since = Instant::now();
@@ -366,7 +359,7 @@ impl Room {
         self.is_stopped |= self.empty_since.elapsed() >= unload_after;
     }
 
-    /// Lets others enter a room with the default configuration.
+    /// Unlocks the room with the default configuration.
     async fn open(&mut self) {
         let after = RoomState {
             is_locked: false,
@@ -374,11 +367,11 @@ impl Room {
         };
         let sequence = self.cx.storage().log().next_id();
         if let Err(error) = self.commit(after, sequence, Output::default(), None).await {
-            tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not open a new room");
+            tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to unlock new room");
         }
     }
 
-    /// Releases the room, and informs all nodes. `_work` ends after that.
+    /// Releases the room and notifies all nodes, holding `_work` until that is done.
     async fn end(self: Box<Self>, _work: Option<WorkGuard>) {
         let Self {
             cx,
@@ -388,8 +381,8 @@ impl Room {
             state,
             ..
         } = *self;
-        // Nodes send the requests again that are still in the queue. So all nodes are informed, not only those that the
-        // room knows.
+        // Queued requests are dropped and must be resent, so notify every node, not only those that the room has heard
+        // from.
         drop(events);
         claim.release().await;
         for node in cx.nodes() {

@@ -1,4 +1,4 @@
-//! Events about rooms, for other programs. Nothing is made that nobody wants.
+//! Builds room events for integrations. An event is created only if it has a subscriber.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ fn create(cx: &Context, room: &Jid, data: &EventData) -> Option<NewEvent> {
     cx.storage().events().create(cx.host_of(room), data)
 }
 
-/// `room.created`.
+/// Builds a `room.created` event.
 pub(crate) fn created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEvent> {
     let data = RoomData {
         room: room.to_string(),
@@ -24,7 +24,7 @@ pub(crate) fn created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEven
     create(cx, room, &EventData::RoomCreated(data))
 }
 
-/// `room.destroyed`.
+/// Builds a `room.destroyed` event.
 pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
     let data = RoomData {
         room: room.to_string(),
@@ -33,7 +33,7 @@ pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
     create(cx, room, &EventData::RoomDestroyed(data))
 }
 
-/// `room.message`.
+/// Builds a `room.message` event.
 pub(crate) fn message(cx: &Context, room: &Jid, message: &Logged, is_stored: bool) -> Option<NewEvent> {
     let (events, stanza) = (cx.storage().events(), &message.stanza);
     if !events.are_wanted(EventType::RoomMessage) || !is_news(stanza) {
@@ -49,13 +49,16 @@ pub(crate) fn message(cx: &Context, room: &Jid, message: &Logged, is_stored: boo
     events.create_for_message(message.id, [cx.host_of(room), ""], &data, || Some(content_of(stanza)))
 }
 
-/// `room.affiliation_changed`, for those of these addresses whose affiliation differs between two states.
+/// Builds a `room.affiliation_changed` event for each given JID whose affiliation differs between the two states.
 pub(crate) fn affiliations<'a>(
     cx: &Context,
     (before, after): (&RoomState, &RoomState),
     addresses: impl Iterator<Item = &'a String>,
 ) -> Vec<NewEvent> {
-    let is_wanted = cx.storage().events().are_wanted(EventType::RoomAffiliation);
+    if !cx.storage().events().are_wanted(EventType::RoomAffiliation) {
+        return Vec::new();
+    }
+
     let event = |address: &String| {
         let jid: Jid = address.parse().ok()?;
         let affiliation = after.affiliations.of(&jid);
@@ -66,10 +69,10 @@ pub(crate) fn affiliations<'a>(
         });
         (affiliation != before.affiliations.of(&jid)).then(|| create(cx, &after.address, &data))?
     };
-    addresses.filter(|_| is_wanted).filter_map(event).collect()
+    addresses.filter_map(event).collect()
 }
 
-/// `room.entered` and `room.left`. A further session or another nickname of a user is neither.
+/// Builds `room.entered` and `room.left` events. Additional sessions and nickname changes produce neither.
 pub(crate) fn visits(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
     let (events, mut visits) = (cx.storage().events(), Vec::new());
     if !events.are_wanted(EventType::RoomEntered) && !events.are_wanted(EventType::RoomLeft) {

@@ -1,5 +1,5 @@
-//! Rooms that the clients of this server are in, as their sessions know it. One account can only be in some of them,
-//! because each needs memory and a task.
+//! Limits the number of rooms that a local account can be in, since each costs memory and a task. Joined rooms are
+//! derived from the sessions' directed presence.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +9,19 @@ use router::{Context, Session};
 
 use crate::Rooms;
 
-/// Maximum number of rooms that an account is in, with all its clients on this node.
+/// Maximum number of rooms per account, across all its sessions on this node.
 const ROOMS_MAX: usize = 1000;
 
 pub(crate) const ENTERED: Limit = Limit {
     name: "muc_entered",
-    subject: "Rooms that an account is in, on one node",
+    subject: "Rooms joined by an account, per node",
     unit: Unit::Count,
     bounds: &[("account", Bound::Fixed(ROOMS_MAX))],
-    excess: "Entering is refused.",
+    excess: "The join is rejected.",
 };
 
 impl Rooms {
-    /// Rooms that a session has entered.
+    /// Returns the local rooms that `session` has joined.
     pub(crate) fn rooms_of(&self, session: &Session) -> BTreeSet<Jid> {
         let directed = session.directed().into_iter();
         directed
@@ -30,21 +30,22 @@ impl Rooms {
             .collect()
     }
 
-    /// Checks whether the sender of a stanza may enter one more room.
+    /// Checks that the stanza's sender may join another room.
     ///
     /// # Errors
-    /// `resource-constraint` if the account is in too many rooms.
+    /// Returns `resource-constraint` if the account is in too many rooms.
     pub(crate) fn check_room_limit(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
         let (Some(sender), Some(occupant)) = (&stanza.from, &stanza.to) else {
             return Ok(());
         };
         let sessions = cx.local_sessions(sender);
         let mut entered: BTreeSet<Jid> = sessions.iter().flat_map(|session| self.rooms_of(session)).collect();
-        // The session has noted this room already.
+        // The session has already recorded the directed presence for this join.
         entered.remove(&occupant.to_bare());
         if entered.len() < ROOMS_MAX {
             return Ok(());
         }
+
         for session in sessions.iter().filter(|session| session.jid == *sender) {
             session.remove_directed(occupant);
         }
@@ -52,7 +53,7 @@ impl Rooms {
         cx.note_excess(sender, &ENTERED);
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "you are in too many rooms; leave one before you enter another",
+            "you are in too many rooms; leave one before joining another",
         ))
     }
 }

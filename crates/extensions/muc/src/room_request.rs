@@ -1,5 +1,7 @@
-//! One request on its way through a room. The behaviours check it, change the state, and say who is told. Nothing here
-//! waits for anything, so tests need neither a task nor a database.
+//! The context in which a request is handled. Handlers use it to check permissions, modify the room state and queue
+//! notifications.
+//!
+//! Nothing here performs I/O, so tests need neither a task nor a database.
 
 use std::{
     collections::BTreeMap,
@@ -27,43 +29,44 @@ use crate::{
     wire::ANSWER_MAX_BYTES,
 };
 
-/// Bytes of an occupant id before it is encoded.
+/// Length of an occupant ID before hex encoding.
 const OCCUPANT_ID_BYTES: usize = 20;
 
-/// Data from outside of the room, looked up before the request.
+/// External data fetched before a request is handled.
 #[derive(Debug, Clone)]
 pub(crate) struct Facts {
     pub(crate) settings: Arc<Settings>,
-    /// Converts message IDs to times.
+    /// Converts message IDs to timestamps.
     pub(crate) clock: Arc<ServerClock>,
-    /// Secret of the deployment, for occupant ids.
+    /// Deployment-wide secret for deriving occupant IDs.
     pub(crate) key: Arc<[u8]>,
-    /// Features of a room with an archive.
+    /// Disco features advertised by rooms that have an archive.
     pub(crate) archive_features: &'static [&'static str],
     /// Node that the sender is connected to.
     pub(crate) node: u64,
     pub(crate) origin: Option<Origin>,
-    /// Whether this request has created the room.
+    /// Whether this request created the room.
     pub(crate) is_new_room: bool,
-    /// Position of the sender in the limits of the room, if the request is a presence or an invitation.
+    /// The sender's trust level. Set only for presence and invitations.
     pub(crate) standing: Standing,
-    /// Places of strangers, if the request is a presence.
+    /// Slot usage by strangers. Set only for presence.
     pub(crate) strangers: Strangers,
-    /// Largest list that the sender's server takes, in bytes, if the request is for one.
+    /// Size of the largest list that the sender's server accepts. Set only for list requests.
     pub(crate) list_bytes_max: usize,
-    /// The limit of which the sender has exceeded its own share, if any. It outlasts the failed request.
+    /// Set by a handler if the sender exceeded its own quota for a limit. Unlike the output, it survives a failed
+    /// request.
     pub(crate) exceeded: OnceLock<&'static Limit>,
-    /// Data of invited users. Users of other servers are not in it.
+    /// Status of each local invitee. Remote invitees are omitted.
     pub(crate) invitees: BTreeMap<Jid, Invitee>,
-    /// Whether the recipient of a private message, or of an answer to an invitation, has blocked its sender.
+    /// Whether the recipient of a private message or decline has blocked the sender.
     pub(crate) is_blocked: bool,
-    /// The message that the request names, if it is no longer in memory.
+    /// The message that the request refers to, if it had to be loaded from the database.
     pub(crate) message: Option<Arc<Logged>>,
-    /// vCard of the room, if the request asks for it.
+    /// The room's vCard, if requested.
     pub(crate) vcard: Option<Element>,
 }
 
-/// An invited user of this server.
+/// The result of looking up a local invitee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Invitee {
     Reachable,
@@ -73,48 +76,48 @@ pub(crate) enum Invitee {
     Blocking,
 }
 
-/// A request, the state that it changes, and what comes of it.
+/// A request being handled, with the state it modifies and the output it has produced so far.
 pub(crate) struct RoomRequest<'a> {
     pub(crate) room: &'a mut RoomState,
-    /// Real address of the sender.
+    /// The sender's real JID.
     pub(crate) sender: &'a Jid,
     pub(crate) stanza: &'a Stanza,
-    /// Unique, and greater than that of every earlier request. Also the time.
+    /// The request's strictly increasing sequence number, which doubles as its timestamp.
     pub(crate) now: LogId,
     pub(crate) facts: &'a Facts,
     pub(crate) output: Output,
 }
 
-/// Effects of a request outside of the room's state.
+/// A request's effects other than changes to the room state.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    /// Stanzas, in order.
+    /// Stanzas to send, in order.
     pub(crate) notifications: Vec<Notification>,
-    /// Message to store before anybody gets a stanza.
+    /// Message to store before any notification is sent.
     pub(crate) message: Option<Arc<Logged>>,
-    /// Message that is not stored, but is worth an event.
+    /// Message that is not stored but still produces an event.
     pub(crate) unstored: Option<Box<Logged>>,
-    /// Set if everybody gets the message of the sender, stored or not. It must not be sent twice.
+    /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.
     pub(crate) public: Option<Origin>,
-    /// Stored message to replace, because it was retracted.
+    /// Tombstone that replaces a retracted message in the log.
     pub(crate) replaced: Option<Arc<Logged>>,
-    /// vCard to store. An empty one removes the present one.
+    /// vCard to store. An empty vCard deletes the current one.
     pub(crate) vcard: Option<Element>,
     pub(crate) destroyed: Option<Destruction>,
 }
 
-/// Answer to a request.
+/// A handler's reply to a successful request.
 #[derive(Debug)]
 pub(crate) enum Answer {
     /// The request was accepted. An IQ gets an empty result.
     Done,
     Result(Element),
-    /// Somebody else answers.
+    /// The stanza was forwarded, so the room itself does not reply.
     Forwarded,
 }
 
 impl Facts {
-    /// Facts for a request of the room itself.
+    /// Creates the baseline facts, which suffice for requests that the room makes itself.
     pub(crate) fn of_room(shared: &Shared, cx: &Context) -> Self {
         Self {
             settings: shared.settings.load_full(),
@@ -141,10 +144,10 @@ impl Facts {
 }
 
 impl<'a> RoomRequest<'a> {
-    /// Handles a request: returns its effects, with the answer to the sender.
+    /// Handles a request and returns its effects, including the reply to the sender.
     ///
     /// # Errors
-    /// The error for the sender. The room's state may have changed in part, so it must be thrown away.
+    /// Returns the stanza error to bounce. The room state may be partially modified and must be discarded.
     pub(crate) fn run(mut self, request: Request) -> Result<Output, StanzaError> {
         let answer = behaviours::handle(&mut self, request)?;
         let is_request = matches!(self.stanza.kind, Kind::Iq(kind) if kind.is_request());
@@ -156,7 +159,7 @@ impl<'a> RoomRequest<'a> {
         if is_request {
             let result = self.stanza.result(payload.as_ref());
             if result.size() > ANSWER_MAX_BYTES {
-                let text = "the list is too long for one answer";
+                let text = "the list is too long for a single response";
                 return Err(StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Cancel));
             }
             self.tell(self.sender, result);
@@ -164,11 +167,11 @@ impl<'a> RoomRequest<'a> {
         Ok(self.output)
     }
 
-    /// Begins a request of the room itself, in answer to no stanza.
+    /// Creates the context for a change that the room initiates. `stanza` is synthetic and must have a `from`.
     pub(crate) fn of_room(room: &'a mut RoomState, stanza: &'a Stanza, now: LogId, facts: &'a Facts) -> Self {
         Self {
             room,
-            sender: stanza.from.as_ref().expect("the room's own stanza has a sender"),
+            sender: stanza.from.as_ref().expect("internal stanza has a sender"),
             stanza,
             now,
             facts,
@@ -176,7 +179,7 @@ impl<'a> RoomRequest<'a> {
         }
     }
 
-    /// Position of the sender.
+    /// Returns the sender's role and affiliation.
     pub(crate) fn privileges(&self) -> Privileges {
         self.room.privileges(self.sender)
     }
@@ -193,22 +196,22 @@ impl<'a> RoomRequest<'a> {
         Err(Condition::Forbidden.into())
     }
 
-    /// The sender as an occupant.
+    /// Returns the sender's occupant.
     ///
     /// # Errors
-    /// `not-acceptable` if the sender is not in the room.
+    /// Returns `not-acceptable` if the sender is not in the room.
     pub(crate) fn occupant(&self) -> Result<Arc<Occupant>, StanzaError> {
         let occupant = self.room.occupants.of(self.sender).cloned();
         occupant.ok_or_else(|| StanzaError::with_text(Condition::NotAcceptable, "you are not in this room"))
     }
 
-    /// Nickname of the sender, if in the room.
+    /// Returns the sender's nickname, or `None` if the sender is not in the room.
     pub(crate) fn actor(&self) -> Option<String> {
         let occupant = self.room.occupants.of(self.sender);
         occupant.map(|occupant| occupant.nick.as_str().to_owned())
     }
 
-    /// Sends a stanza to one address.
+    /// Sends a stanza to a single JID.
     pub(crate) fn tell(&mut self, to: &Jid, stanza: Stanza) {
         self.output
             .notifications
@@ -222,8 +225,8 @@ impl<'a> RoomRequest<'a> {
             .push(Notification::to_these(stanza, occupant.jids()));
     }
 
-    /// Passes a stanza of the sender on to recipients of the sender's choice. While it waits for another server, it counts
-    /// for the sender's account.
+    /// Forwards a stanza to recipients that the sender chose. While queued for a remote server, it counts against the
+    /// sender's quota.
     pub(crate) fn pass_on(&mut self, to: Vec<Jid>, stanza: Stanza) {
         self.output.notifications.push(Notification {
             initiator: Some(self.sender.clone()),
@@ -231,7 +234,7 @@ impl<'a> RoomRequest<'a> {
         });
     }
 
-    /// Stores a changed or new occupant.
+    /// Inserts or updates an occupant and bumps its presence version.
     pub(crate) fn put(&mut self, occupant: Occupant) -> Arc<Occupant> {
         let occupant = Occupant {
             version: self.now.raw(),
@@ -240,15 +243,15 @@ impl<'a> RoomRequest<'a> {
         let nick = occupant.nick.clone();
         let occupants = Arc::make_mut(&mut self.room.occupants);
         occupants.put(occupant);
-        occupants.named(nick.as_str()).expect("it was just stored").clone()
+        occupants.named(nick.as_str()).expect("occupant was just inserted").clone()
     }
 
-    /// Removes an occupant with all sessions.
+    /// Removes an occupant and all its sessions without sending any presence.
     pub(crate) fn remove(&mut self, occupant: &Occupant) {
         Arc::make_mut(&mut self.room.occupants).remove(occupant.nick.as_str());
     }
 
-    /// Sends the others the presence of an occupant, unless the role is not visible.
+    /// Broadcasts an occupant's presence to the other occupants, unless its role is hidden.
     pub(crate) fn tell_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
         if self.room.is_visible(occupant.role) {
             let announcement = Announcement { occupant, kind, cause };
@@ -260,7 +263,7 @@ impl<'a> RoomRequest<'a> {
         }
     }
 
-    /// Tells the others that an occupant is gone, because the role is no longer visible.
+    /// Broadcasts unavailable presence for an occupant whose role has become hidden.
     pub(crate) fn hide(&mut self, occupant: &Occupant, cause: &Cause) {
         let announcement = Announcement {
             occupant,
@@ -270,7 +273,7 @@ impl<'a> RoomRequest<'a> {
         self.output.notifications.extend(announcement.to_others(self.room));
     }
 
-    /// Sends an occupant its own presence, with more status codes.
+    /// Sends an occupant its self-presence with the additional status `codes`.
     pub(crate) fn tell_self(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause, codes: &[u16]) {
         let announcement = Announcement { occupant, kind, cause };
         let mut stanza = announcement.for_self(self.room, codes);
@@ -278,8 +281,8 @@ impl<'a> RoomRequest<'a> {
         self.tell_occupant(occupant, stanza);
     }
 
-    /// Gives a presence of an occupant the id of the presence with which that occupant has caused it (XEP-0045 §7.2.2).
-    /// Libraries such as Smack wait for that id.
+    /// Copies the request's ID to `presence` if the request is a presence from `occupant` (XEP-0045 §7.2.2). Libraries
+    /// such as Smack wait for that ID.
     pub(crate) fn repeat_id(&self, occupant: &Occupant, presence: &mut Stanza) {
         let is_presence = matches!(
             self.stanza.kind,
@@ -290,7 +293,7 @@ impl<'a> RoomRequest<'a> {
         }
     }
 
-    /// Gives an occupant another role, and shows it to everybody.
+    /// Changes an occupant's role and broadcasts the change.
     pub(crate) fn set_role(&mut self, occupant: &Occupant, role: Role, cause: &Cause) {
         let was_visible = self.room.is_visible(occupant.role);
         let changed = self.put(Occupant {
@@ -304,13 +307,13 @@ impl<'a> RoomRequest<'a> {
         self.tell_self(&changed, PresenceType::Available, cause, &[]);
     }
 
-    /// XEP-0421: id of a user in this room. It does not tell the address, and is another one in other rooms.
+    /// Returns the user's occupant ID (XEP-0421), which differs between rooms and does not reveal the real JID.
     pub(crate) fn occupant_id(&self, user: &Jid) -> Arc<str> {
         occupant_id(&self.facts.key, &self.room.address, user)
     }
 }
 
-/// Id of a user in a room: see [`RoomRequest::occupant_id`].
+/// Derives an occupant ID; see [`RoomRequest::occupant_id`].
 pub(crate) fn occupant_id(key: &[u8], room: &Jid, user: &Jid) -> Arc<str> {
     let parts = [room.as_str().as_bytes(), b"\0", user.bare_str().as_bytes()];
     let hash = Hash::Sha256.hmac(key, &parts);

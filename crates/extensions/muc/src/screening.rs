@@ -2,9 +2,9 @@
 //!
 //! A room never waits for a hook. Instead:
 //!
-//! 1. The sender's task asks the room, in the name of the service, who holds the nickname.
-//! 2. It asks the hooks about that user, whose JID then travels beside the stanza and never inside it.
-//! 3. The room refuses the stanza if the nickname has changed hands meanwhile.
+//! 1. The sender's task asks the room, on behalf of the MUC service, who holds the nickname.
+//! 2. The task runs the hooks for that user, whose JID then travels alongside the stanza, never inside it.
+//! 3. The room rejects the stanza if the nickname has changed hands in the meantime.
 
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Stanza, StanzaError};
 use router::{Context, RequestError};
@@ -17,7 +17,7 @@ use crate::{
     state::RoomState,
 };
 
-/// The users to whom a room would relay this stanza individually.
+/// Returns the users to whom the room would forward this stanza individually.
 pub(crate) async fn final_recipients(rooms: &Rooms, cx: &Context, stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
     let (Some(sender), Some(to)) = (&stanza.from, stanza.to.as_ref().filter(|to| to.local().is_some())) else {
         return Ok(Vec::new());
@@ -44,7 +44,7 @@ pub(crate) async fn final_recipients(rooms: &Rooms, cx: &Context, stanza: &Stanz
     })?])
 }
 
-/// Answers the query of [`final_recipients`], with the errors that the private message itself would get.
+/// Handles the query sent by [`final_recipients`], failing with the same errors as the private message itself would.
 pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Answer, StanzaError> {
     if room.occupants.of(sender).is_none() {
         return Err(StanzaError::with_text(
@@ -52,14 +52,14 @@ pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Answ
             "you are not in this room",
         ));
     }
-    let missing = || StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname");
+    let missing = || StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname");
     let occupant = room.occupants.named(nick).ok_or_else(missing)?;
     Ok(Answer::Result(
         Element::new("resolved", ADMINISTRATION).attr("jid", &occupant.user),
     ))
 }
 
-/// The JID whose limits a request counts against. The service resolves nicknames on behalf of a user.
+/// Returns the JID whose limits a request counts against. A nickname lookup is charged to the user it is made for.
 pub(crate) fn accountable<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
     match request {
         Request::Iq(IqRequest::Resolve { sender: user, .. }) => user,
@@ -67,12 +67,12 @@ pub(crate) fn accountable<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid 
     }
 }
 
-/// Refuses a stanza for a nickname if hooks approved it for somebody other than the current holder.
+/// Rejects a stanza addressed to a nickname if the hooks approved it for a user other than the current holder.
 pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid]) -> Result<(), StanzaError> {
     let nick = stanza.to.as_ref().and_then(Jid::resource);
     match nick.and_then(|nick| room.occupants.named(nick)) {
         Some(holder) if !screened.is_empty() && !screened.contains(&holder.user) => {
-            Err(try_again("this nickname now belongs to somebody else"))
+            Err(try_again("this nickname now belongs to a different user"))
         }
         _ => Ok(()),
     }

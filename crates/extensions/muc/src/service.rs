@@ -1,4 +1,5 @@
-//! The room service: receives the stanzas for all rooms of this server, and talks to the service on other nodes.
+//! The MUC service: receives the stanzas for all of this server's rooms and exchanges messages with the service on peer
+//! nodes.
 
 use std::{
     collections::BTreeMap,
@@ -46,22 +47,22 @@ use crate::{
     wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES, Update},
 };
 
-/// Name of the service among all that talk to other nodes.
+/// Service name used to route messages between nodes.
 pub(crate) const NAME: &str = "rooms";
-/// Name of the secret for occupant ids.
+/// Name of the stored secret from which occupant IDs are derived.
 const SECRET: &str = "muc-occupant-ids";
-/// Rooms that are read at once.
+/// Number of rooms fetched per database query.
 const PAGE_SIZE: u32 = 500;
-/// Maximum number of rooms that are loaded at the same time. Each can need megabytes for a moment.
+/// Maximum number of concurrent room loads. Each can briefly use several megabytes.
 const LOADING_MAX: usize = 8;
-/// Those of them that are read for one sender.
+/// Maximum number of concurrent room loads for a single sender.
 const LOADING_SHARE: usize = 2;
-/// Time for which a block waits to learn how many occupants it has removed. Slower rooms remove theirs later.
+/// Time to wait for rooms to report how many blocked occupants they removed. Slower rooms still remove theirs.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) const LOADING: Limit = Limit {
     name: "muc_loading",
-    subject: "Rooms that are read from the database at the same time",
+    subject: "Rooms being loaded from the database concurrently",
     unit: Unit::Count,
     bounds: &[
         ("node", Bound::Fixed(LOADING_MAX)),
@@ -70,67 +71,67 @@ pub(crate) const LOADING: Limit = Limit {
     excess: "The stanza waits.",
 };
 
-/// The rooms of all hosts. Clones share them.
+/// Handle to the MUC service for all virtual hosts. Clones share the same rooms.
 #[derive(Clone)]
 pub struct Rooms(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
     resync_registration: Once,
-    /// Domains of the rooms, with their services.
+    /// The MUC domains registered with the router.
     domains: Mutex<BTreeMap<String, (Served, Registration)>>,
 }
 
-/// A service for chat rooms.
+/// The host and settings of one MUC domain.
 #[derive(Clone)]
 struct Served {
     host: String,
-    /// `None` for the main service of the host.
+    /// `None` for the host's main service.
     config: Option<RoomServiceConfig>,
 }
 
-/// Parts that all rooms of this node share.
+/// State shared by all rooms and relays on this node.
 pub(crate) struct Shared {
     pub(crate) settings: LiveSettings,
     pub(crate) ownership: Arc<dyn Ownership>,
-    /// Secret of the deployment, for occupant ids.
+    /// Deployment-wide secret for deriving occupant IDs.
     pub(crate) key: Arc<[u8]>,
-    /// Random number of this process.
+    /// Random ID of this process.
     pub(crate) process: u64,
     pub(crate) archive: OnceLock<Arc<dyn RoomArchive>>,
     pub(crate) relays: Relays,
     pub(crate) resync: Arc<RoomResync>,
-    /// Stanzas that wait for any room.
+    /// Node-wide budget for queued stanzas.
     queue: Queue,
     pub(crate) rates: Rates,
-    /// Rooms that are being read from the database, by the origin of the sender, or by the room if it is started.
+    /// Limits concurrent room loads. Keyed by sender origin, or by room JID when a room task loads itself.
     pub(crate) loading: Budget<String>,
-    /// Number of occupants in the rooms that this node runs.
+    /// Occupant counts for the rooms that this node owns.
     pub(crate) counts: CountTable,
-    /// Memory for the last messages of these rooms.
+    /// Memory budget for the rooms' history caches.
     pub(crate) messages: MessageMemory,
-    /// Locked while the lists of a room are compared with their quota and stored.
+    /// Held from a room's list quota check until the change is stored.
     pub(crate) list_growth: tokio::sync::Mutex<()>,
-    /// Users who enter and leave them.
+    /// Background writer for joins and leaves.
     pub(crate) visits: VisitLog,
-    /// Those who stay when this node ends.
+    /// Background writer for durable occupants.
     pub(crate) occupants: OccupantStore,
-    /// Messages that wait for absent members, by room.
+    /// Memory budget for messages queued for absent members, keyed by room JID.
     pub(crate) absent: Budget<String>,
     is_draining: AtomicBool,
     is_stopping: AtomicBool,
-    /// Has a receiver for each relay that waits for another node to take its remote occupants.
+    /// Each relay that is still handing over remote occupants holds a receiver.
     pub(crate) handing_over: watch::Sender<()>,
 }
 
 impl Rooms {
-    /// Creates the service. It receives nothing before [`Rooms::serve`].
+    /// Creates the service. It receives no stanzas until [`Rooms::serve`] is called.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     ///
     /// # Panics
-    /// If the system has no random numbers.
+    /// Panics if the system's random number generator is unavailable.
     pub async fn new(
         storage: &Storage,
         settings: LiveSettings,
@@ -168,17 +169,19 @@ impl Rooms {
         })))
     }
 
-    /// Sets the archive that answers queries (XEP-0313). The first one stays.
+    /// Sets the handler for archive queries (XEP-0313). Only the first call has any effect.
     pub fn set_archive(&self, archive: Arc<dyn RoomArchive>) {
         let _ = self.0.shared.archive.set(archive);
     }
 
-    /// Takes the domains of the rooms of all hosts, and releases others. Call it again when hosts or settings change.
+    /// Registers every host's MUC domains with the router and unregisters obsolete ones. Call this again whenever hosts
+    /// or properties change.
     pub fn serve(&self, router: &Arc<Router>) {
         let (cx, shared) = (router.context(), &self.0.shared);
         self.0
             .resync_registration
             .call_once(|| cx.resync().register(shared.resync.clone()));
+
         let settings = shared.settings.load_full();
         let hosts = router.hosts().list();
         let served = |host: &String, config| Served {
@@ -193,14 +196,16 @@ impl Rooms {
             .iter()
             .filter_map(|host| Some((settings.domain_of(host)?, served(host, None))));
         let wanted: BTreeMap<String, Served> = further.chain(main).collect();
+
         let mut domains = self.0.domains.lock();
         let removed = domains.extract_if(.., |domain, _| !wanted.contains_key(domain));
         for (domain, (Served { host, .. }, _registration)) in removed.collect::<Vec<_>>() {
             shared.relays.stop_domain(&cx, &domain);
-            if let Some(host) = host.parse::<Jid>().ok().filter(|_| !hosts.contains(&host)) {
+            if !hosts.contains(&host) && let Ok(host) = host.parse::<Jid>() {
                 shared.relays.notify_all(&cx, || RelayEvent::Forget(host.clone()));
             }
         }
+
         for (domain, served) in wanted {
             if let Some((known, _)) = domains.get_mut(&domain) {
                 *known = served;
@@ -210,13 +215,13 @@ impl Rooms {
                 Ok(registration) => _ = domains.insert(domain, (served, registration)),
                 Err(error) => tracing::warn!(
                     target: "muc", %error,
-                    "a service for chat rooms is not available; change its subdomain"
+                    "failed to register chat room service; change its subdomain"
                 ),
             }
         }
     }
 
-    /// The job that calls [`Rooms::clean_up`].
+    /// Returns the hourly scheduled job that runs [`Rooms::clean_up`].
     #[must_use]
     pub fn job(&self, router: &Arc<Router>) -> Job {
         Job::new(
@@ -230,12 +235,13 @@ impl Rooms {
         )
     }
 
-    /// Deletes what is left over: the remains of destroyed rooms, and old visits. Starts the rooms whose lasting
-    /// occupants have no node, and orphaned temporary rooms, which delete themselves unless somebody rejoins. One node
-    /// has to call it from time to time.
+    /// Deletes expired visits and the leftover data of destroyed rooms. Must be run periodically on one node.
+    ///
+    /// Also starts orphaned rooms that have durable occupants, and orphaned temporary rooms, which then delete
+    /// themselves unless an occupant rejoins.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn clean_up(&self, cx: &Context) -> Result<(), StorageError> {
         let shared = &self.0.shared;
         let reserved_since = cx.storage().cutoff_days(shared.settings.load().reserved_days);
@@ -276,40 +282,39 @@ impl Rooms {
         }
     }
 
-    /// Call this before disconnecting clients for a shutdown. Temporary rooms then wait [`rejoin_secs`] for those
-    /// clients instead of ending with them.
+    /// Marks the node as draining. Call this before disconnecting clients for a shutdown, so that temporary rooms wait
+    /// [`rejoin_secs`] for those clients instead of being deleted.
     ///
     /// [`rejoin_secs`]: crate::Settings::rejoin_secs
     pub fn begin_drain(&self) {
         self.0.shared.is_draining.store(true, Ordering::Release);
     }
 
-    /// Hands the rooms of this node over to other nodes. Without another node, remote occupants are told that the service
-    /// stops. [`Rooms::stopped`] waits until that is done.
+    /// Starts handing this node's rooms over to its peers. If there are none, remote occupants are notified of the
+    /// shutdown. Use [`Rooms::stopped`] to wait for completion.
     pub fn stop(&self, cx: &Context) {
         self.0.shared.is_stopping.store(true, Ordering::Release);
         self.0.shared.relays.notify_all(cx, || RelayEvent::Stop);
     }
 
-    /// Waits for the end of [`Rooms::stop`]. Then this node sends no more stanzas of rooms to other servers.
+    /// Waits for [`Rooms::stop`] to complete, after which this node sends no more room stanzas to remote servers.
     pub async fn stopped(&self, router: &Router) {
         router.settled().await;
         self.0.shared.handing_over.closed().await;
     }
 
-    /// Number of occupants in the rooms that this node runs.
     pub(crate) fn count_table(&self) -> &CountTable {
         &self.0.shared.counts
     }
 
-    /// Whether there are rooms at this domain.
+    /// Returns whether `domain` is one of this server's MUC domains.
     pub(crate) fn has_domain(&self, domain: &str) -> bool {
         self.0.domains.lock().contains_key(domain)
     }
 
-    /// Removes the users on the server's block list from the rooms that this node runs. Returns their number.
+    /// Removes blocklisted users from the rooms that this node owns. Returns the number of occupants removed.
     pub(crate) async fn remove_blocked(&self, cx: &Context) -> u64 {
-        // Each room answers once.
+        // Effectively bounded, because each room replies once.
         let (answer, mut answers) = unbounded_channel();
         let relays = &self.0.shared.relays;
         relays.notify_all(cx, || RelayEvent::RemoveBlocked(answer.clone()));
@@ -324,11 +329,11 @@ impl Rooms {
         removed
     }
 
-    /// Removes a deleted account from all rooms that are in memory, on all nodes.
+    /// Removes a deleted account from all loaded rooms across the cluster.
     pub(crate) fn forget(&self, cx: &Context, account: &Jid) {
         let message = Message::Forget(account.clone());
         for node in cx.nodes() {
-            // A node that does not get it is dead, or will be soon.
+            // A peer that misses this message has failed or is about to.
             let _ = cx.send_to_service(node, &message);
         }
         self.0
@@ -337,10 +342,10 @@ impl Rooms {
             .notify_all(cx, || RelayEvent::Forget(account.clone()));
     }
 
-    /// Tells the rooms of this node that groups have changed. There may be thousands of rooms, so the database is asked
-    /// once for all that have no groups of their own.
+    /// Notifies this node's rooms that groups have changed. There may be thousands of rooms, so a single query serves
+    /// all those that have no groups of their own.
     pub(crate) async fn groups_changed(&self, cx: &Context) {
-        // If the database does not answer, each room asks it later.
+        // On failure, each room falls back to its own query.
         let groups = cx.storage().rooms().group_affiliations().await;
         let groups = groups.ok().map(Arc::new);
         let relays = &self.0.shared.relays;
@@ -349,22 +354,22 @@ impl Rooms {
 }
 
 impl Shared {
-    /// Whether this node is disconnecting its clients for a shutdown.
+    /// Returns whether this node is disconnecting its clients for a shutdown.
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Acquire)
     }
 
-    /// Whether this node stops, and must not run any more rooms.
+    /// Returns whether this node is shutting down and must not claim any more rooms.
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
     }
 
-    /// Host that a room belongs to.
+    /// Returns the virtual host that `room` belongs to.
     pub(crate) fn host_of(&self, cx: &Context, room: &Jid) -> Option<HostId> {
         Some(self.service_at(cx, room.domain())?.host)
     }
 
-    /// The service with this domain.
+    /// Resolves `domain` to a host's main or additional MUC service.
     pub(crate) fn service_at(&self, cx: &Context, domain: &str) -> Option<RoomService> {
         let main = domain.strip_prefix(self.settings.load().subdomain.as_str());
         if let Some(host) = main.and_then(|rest| cx.hosts().id(rest.strip_prefix('.')?)) {
@@ -378,21 +383,22 @@ impl Shared {
         })
     }
 
-    /// Sends the service on another node something about a room. Returns false if that node is dead or too far behind.
+    /// Sends a room packet to a peer. Returns `false` if the peer has failed or is too far behind.
     pub(crate) fn send(&self, cx: &Context, node: u64, room: &Jid, content: Content) -> bool {
         let room = room.clone();
         let message = Message::Room(Packet { room, content });
         cx.send_to_service(node, &message)
     }
 
-    /// Whether a client of this server has no session any more, on any node. Nothing is known of other clients.
+    /// Returns whether a local client no longer has a session on any node. Always `false` for remote clients.
     pub(crate) fn is_gone(&self, cx: &Context, client: &Jid) -> bool {
         cx.hosts().contains(client.domain()) && cx.node_of(client).is_none()
     }
 
+    /// Passes a peer's packet to the room's relay, or replies directly if this node has none.
     fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, content }: Packet) {
         let answer = match &content {
-            // These may concern somebody whose session has moved here, so they start a relay.
+            // An update may be for a session that has just moved here, so start a relay if necessary.
             Content::Update(_) => {
                 let event = RelayEvent::Packet {
                     node: Some(node),
@@ -419,12 +425,13 @@ impl Shared {
     }
 }
 
-/// A remote session enters a room. Any node may have served it before, and may still try to tell it of its removal.
+/// Cancels any queued removal presence for a remote session that is rejoining. Any node may have served the session
+/// before, so all are notified.
 fn withdraw_removal(cx: &Context, room: Jid, session: Jid) {
     cx.withdraw_removal(&room, &session);
     let message = Message::Entering { room, session };
     for node in cx.nodes() {
-        // A node that does not get it is dead, or will be soon.
+        // A peer that misses this message has failed or is about to.
         let _ = cx.send_to_service(node, &message);
     }
 }
@@ -446,11 +453,12 @@ impl Service for Rooms {
         if absent::is_bounce(&flow.stanza) {
             return Ok(());
         }
-        // A room answers no probes. It believes those of this server, which say where a session is.
+        // Rooms do not respond to probes. They trust internal ones as session arrivals, so drop all others.
         let is_from_outside = || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|it| is_remote(cx, it));
         if is_arrival(&flow.stanza) && is_from_outside() {
             return Ok(());
         }
+
         let room = to.to_bare();
         let queue = shared.relays.queue_of(&room);
         let is_running = queue.is_some() || shared.ownership.owner(room.as_str()).is_some();
@@ -461,6 +469,7 @@ impl Service for Rooms {
         if !is_running && !is_join && unloaded::answer(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }
+
         let from = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
         if flow.stanza.size() > STANZA_MAX_BYTES {
             let text = "the stanza is too large for a room";
@@ -469,6 +478,7 @@ impl Service for Rooms {
         if !is_running && counts_by_domain(cx, from) {
             shared.rates.of_start(cx.trust_policy().origin(from)).pay(cx, from)?;
         }
+
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
         let entering = (is_join && is_remote(cx, from)).then(|| from.clone());
         let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
@@ -493,9 +503,11 @@ impl Service for Rooms {
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
         let domains = self.0.domains.lock();
         let (served, _) = domains.get(domain).filter(|(served, _)| served.host == host)?;
-        let is_hidden = served.config.as_ref().is_some_and(|config| config.is_hidden);
+        if served.config.as_ref().is_some_and(|config| config.is_hidden) {
+            return None;
+        }
         Some(Item {
-            jid: domain.parse().ok().filter(|_| !is_hidden)?,
+            jid: domain.parse().ok()?,
             node: None,
             name: Some(directory::title(served.config.as_ref()).to_owned()),
         })

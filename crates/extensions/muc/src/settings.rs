@@ -1,4 +1,4 @@
-//! Settings of the room service. They can change while the server runs.
+//! Properties of the MUC service, which can be changed at runtime.
 
 use std::sync::Arc;
 
@@ -6,26 +6,26 @@ use arc_swap::ArcSwap;
 use base::settings::{Check, Choice, DAY, Properties, StaticText};
 use protocol::Jid;
 
-/// Default of [`Settings::history_bytes`].
+/// Default for [`Settings::history_bytes`].
 pub(crate) const HISTORY_BYTES: usize = 8 << 20;
 
 /// The current settings, shared by all rooms.
 pub type LiveSettings = base::settings::Live<Settings>;
 
-/// Settings of the room service.
+/// Values of the `muc.*` properties.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// Choose everybody (including users of other domains), users of this server, or only its administrators.
+    /// Allow everyone (including users on remote servers), local users, or only server administrators to create rooms.
     #[property("muc.creation", "Who can create rooms")]
     #[effects(none)]
     pub creation: Creation,
-    /// These accounts, and the users of these domains, can create rooms even if muc.creation does not allow it.
-    #[property("muc.creators", "Others who can create rooms", list = CREATORS)]
+    /// These accounts, and all users at these domains, can create rooms regardless of muc.creation.
+    #[property("muc.creators", "Additional room creators", list = CREATORS)]
     #[effects(none)]
     pub creators: Vec<String>,
-    /// With "conference", the rooms of the host example.org are at conference.example.org. Leave empty to turn chat
-    /// rooms off.
+    /// For example, "conference" serves the rooms for example.org at conference.example.org. Leave empty to disable
+    /// chat rooms.
     #[property("muc.subdomain", "Subdomain for rooms", text = SUBDOMAIN)]
     #[effects(none)]
     #[default("conference".to_owned())]
@@ -34,28 +34,28 @@ pub struct Settings {
     #[property("muc.rooms_per_creator", "Maximum rooms created per user", range = 1..=100_000)]
     #[default(100)]
     pub rooms_per_creator: u32,
-    /// A room's administrators can enter even when it is full.
-    #[property("muc.max_occupants", "Maximum number of people in a room", range = 2..=100_000)]
+    /// Room administrators can join even when the room is full.
+    #[property("muc.max_occupants", "Maximum occupants per room", range = 2..=100_000)]
     #[default(2000)]
     pub occupants: u32,
-    /// Configuration of new rooms.
+    /// Default configuration for new rooms.
     #[properties]
     pub defaults: RoomDefaults,
     /// Older room messages are deleted. 0: messages are kept as long as the room exists.
-    #[property("muc.archive_days", "Messages are kept for", range = 0..=36_500)]
+    #[property("muc.archive_days", "Message retention", range = 0..=36_500)]
     #[default(365)]
     pub archive_days: u32,
-    /// How long the server's owners can see who was in a room and when. 0: visits are not recorded.
-    #[property("muc.visit_days", "Visits are kept for", range = 0..=36_500)]
+    /// How long server owners can see who was in a room and when. 0: visits are not recorded.
+    #[property("muc.visit_days", "Visit log retention", range = 0..=36_500)]
     #[default(30)]
     pub visit_days: u32,
-    /// After a permanent room is deleted, only its former owners can reuse the address during this time.
-    #[property("muc.reserved_days", "Addresses of deleted rooms are reserved for", range = 0..=36_500)]
+    /// After a persistent room is deleted, only its former owners can reuse its JID during this period.
+    #[property("muc.reserved_days", "Reservation period for deleted rooms", range = 0..=36_500)]
     #[default(30)]
     pub reserved_days: u32,
-    /// After a restart or a lost connection between servers, an empty temporary room is kept this long so that its
+    /// After a restart or a lost connection between nodes, an empty temporary room is kept this long so that its
     /// occupants can rejoin. Downtime does not count.
-    #[property("muc.rejoin_secs", "Temporary rooms wait for their occupants for", range = 1..=DAY)]
+    #[property("muc.rejoin_secs", "Rejoin grace period for temporary rooms", range = 1..=DAY)]
     #[default(900)]
     pub rejoin_secs: u32,
     /// Frees memory. The room stays in the database.
@@ -70,59 +70,59 @@ pub struct Settings {
     #[property("muc.user_bytes_per_second", "Data rate limit per user", range = 1000..=100_000_000)]
     #[default(65_536)]
     pub user_bytes: u32,
-    /// How many messages and changes a room relays from its members. Other local users get the same amount again.
-    /// Strangers get half as much, and strangers from a single domain one eighth.
+    /// Limits the messages and changes that a room forwards from its members. Other local users share a separate limit
+    /// of the same size. Strangers get half as much in total, and one eighth per domain.
     #[property("muc.room_rate_per_second", "Message rate limit per room", range = 10..=100_000)]
     #[default(200)]
     pub room_rate: u32,
-    /// How much data a room relays from its members. Other local users get the same amount again. Strangers get half as
-    /// much, and strangers from a single domain one eighth.
+    /// Limits the data that a room forwards from its members. Other local users share a separate limit of the same
+    /// size. Strangers get half as much in total, and one eighth per domain.
     #[property("muc.room_bytes_per_second", "Data rate limit per room", range = 10_000..=100_000_000)]
     #[default(131_072)]
     pub room_bytes: u32,
-    /// Maximum size of the last messages that all rooms of one node have in memory, in bytes. No property changes it.
+    /// Maximum total size of the room history caches on one node. Not exposed as a property.
     #[default(HISTORY_BYTES)]
     pub history_bytes: usize,
 }
 
-/// Configuration of new rooms. Their owners can change it.
+/// Default configuration for new rooms, which their owners can override.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RoomDefaults {
     /// A room's owner can change this and the other defaults for new rooms.
-    #[property("muc.default_public", "New rooms are in the public list")]
+    #[property("muc.default_public", "New rooms are publicly listed")]
     #[effects(none)]
     #[default(true)]
     pub is_public: bool,
-    /// When off, a new room is deleted once the last occupant leaves.
-    #[property("muc.default_persistent", "New rooms stay when everybody has left")]
+    /// When disabled, a new room is deleted once the last occupant leaves.
+    #[property("muc.default_persistent", "New rooms are persistent")]
     #[effects(none)]
     pub is_persistent: bool,
-    /// People must be made members before they can enter.
-    #[property("muc.default_members_only", "New rooms are for members only")]
+    /// Users must be granted membership before they can join.
+    #[property("muc.default_members_only", "New rooms are members-only")]
     #[effects(none)]
     pub is_members_only: bool,
-    /// Only matters in members-only rooms.
+    /// Applies only to members-only rooms.
     #[property("muc.default_invites", "Members can invite others to new rooms")]
     #[effects(none)]
     pub members_may_invite: bool,
-    /// Only people with voice can speak. Moderators grant voice.
+    /// Only occupants with voice can speak. Moderators grant voice.
     #[property("muc.default_moderated", "New rooms are moderated")]
     #[effects(none)]
     pub is_moderated: bool,
-    /// Applies to everybody with voice, not to visitors.
-    #[property("muc.default_subject_changes", "Everybody can change the subject of new rooms")]
+    /// Applies to all occupants with voice, but not to visitors.
+    #[property("muc.default_subject_changes", "Participants can change the subject of new rooms")]
     #[effects(none)]
     pub participants_may_change_subject: bool,
-    /// When off, only moderators see the real addresses of occupants.
-    #[property("muc.default_non_anonymous", "Everybody sees real addresses in new rooms")]
+    /// When disabled, only moderators can see occupants' real JIDs.
+    #[property("muc.default_non_anonymous", "New rooms show real JIDs to all occupants")]
     #[effects(none)]
     pub shows_addresses: bool,
-    /// Lets people read earlier messages later on.
-    #[property("muc.default_archived", "Archive the messages of new rooms")]
+    /// Lets users retrieve earlier messages from the archive (MAM).
+    #[property("muc.default_archived", "Archive messages in new rooms")]
     #[effects(none)]
     #[default(true)]
     pub is_archived: bool,
-    /// How many earlier messages people receive when they enter.
+    /// Number of earlier messages that users receive when they join.
     #[property("muc.default_history", "Recent messages shown in new rooms", range = 0..=200)]
     #[effects(none)]
     #[default(25)]
@@ -132,7 +132,7 @@ pub struct RoomDefaults {
 /// Users who may create rooms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Creation {
-    /// Everybody, users of other servers included.
+    /// All users, including those on remote servers.
     Everybody,
     /// Users of this server.
     #[default]
@@ -143,7 +143,7 @@ pub enum Creation {
 
 impl Choice for Creation {
     const ALL: &[(Self, &str, StaticText)] = &[
-        (Self::Everybody, "everybody", StaticText("Everybody")),
+        (Self::Everybody, "everybody", StaticText("Everyone")),
         (Self::LocalUsers, "local", StaticText("Users of this server")),
         (
             Self::Administrators,
@@ -154,13 +154,13 @@ impl Choice for Creation {
 }
 
 impl Settings {
-    /// Wraps the settings, so that they can be shared and changed.
+    /// Wraps the settings in a shared handle that can be updated at runtime.
     #[must_use]
     pub fn live(self) -> LiveSettings {
         Arc::new(ArcSwap::from_pointee(self))
     }
 
-    /// Domain of the rooms of a host; `None` if there are no rooms.
+    /// Returns the main MUC domain for `host`, or `None` if rooms are disabled.
     #[must_use]
     pub fn domain_of(&self, host: &str) -> Option<String> {
         (!self.subdomain.is_empty()).then(|| format!("{}.{host}", self.subdomain))
@@ -172,7 +172,7 @@ const CREATORS: Check = Check {
     is_allowed: |text| text.parse::<Jid>().is_ok_and(|jid| jid.is_bare()),
 };
 const SUBDOMAIN: Check = Check {
-    allowed: StaticText("a single part of a host name, such as \"conference\""),
+    allowed: StaticText("a single DNS label, such as \"conference\""),
     is_allowed: |text| {
         let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         text.len() <= 63 && text.bytes().all(is_letter) && !text.starts_with('-') && !text.ends_with('-')

@@ -1,14 +1,14 @@
-//! A sorted map with cheap copies: they share everything but the entries near a change.
+//! A sorted copy-on-write map. Clones share all entries except those in modified chunks.
 
 use std::{borrow::Borrow, sync::Arc};
 
-/// Maximum number of entries in one part. A change of a shared part copies it.
+/// Maximum number of entries per chunk. Modifying a shared chunk copies it.
 const PART_MAX: usize = 128;
 
-/// Entries, sorted by their keys.
+/// A map that is sorted by key and cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct SharedMap<K, V> {
-    /// Parts of the sorted entries, none of them empty.
+    /// Consecutive, non-empty runs of the sorted entries.
     parts: Vec<Arc<Vec<(K, V)>>>,
     len: usize,
 }
@@ -36,7 +36,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(&part[position].1)
     }
 
-    /// Adds an entry, or replaces the one with the same key.
+    /// Inserts an entry, replacing any with the same key.
     pub(crate) fn insert(&mut self, key: K, value: V) {
         if self.parts.is_empty() {
             self.parts.push(Arc::default());
@@ -72,24 +72,24 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
-    /// All entries.
+    /// Iterates over all entries in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
-        self.parts.iter().flat_map(|part| part.iter())
+        self.parts.iter().flat_map(|chunk| chunk.iter())
     }
 
-    /// The entry with this key, if there is one, and all after it.
+    /// Iterates over the entries whose keys are greater than or equal to `key`.
     pub(crate) fn iter_from<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &(K, V)>
     where
         K: Borrow<Q>,
     {
-        let number = self.part_of(key);
-        let part = self.parts.get(number);
-        let before = part.map_or(0, |part| find(part, key).unwrap_or_else(|position| position));
-        let parts = self.parts.iter().skip(number);
-        parts.flat_map(|part| part.iter()).skip(before)
+        let index = self.part_of(key);
+        let first = self.parts.get(index);
+        let offset = first.map_or(0, |chunk| find(chunk, key).unwrap_or_else(|position| position));
+        let chunks = self.parts.iter().skip(index);
+        chunks.flat_map(|chunk| chunk.iter()).skip(offset)
     }
 
-    /// Number of the part that has the key, or would have it.
+    /// Returns the index of the chunk that contains `key`, or that it would be inserted into.
     fn part_of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
@@ -102,7 +102,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
-/// Position of a key in a part, or the one that it would have.
+/// Returns the position of `key` in a chunk, or its insertion point as the error.
 fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(part: &[(K, V)], key: &Q) -> Result<usize, usize> {
     part.binary_search_by(|(own, _)| key.cmp(own.borrow()).reverse())
 }
@@ -124,7 +124,7 @@ mod tests {
         let (mut map, mut expected) = (SharedMap::<u32, u32>::default(), BTreeMap::<u32, u32>::new());
         let mut copies = Vec::new();
         for step in 0..20_000_u32 {
-            // Visits 2,003 keys in a mixed order, and each about ten times.
+            // Visits each of 2,003 keys about ten times, in scrambled order.
             let key = step.wrapping_mul(7919) % 2003;
             if step.is_multiple_of(3) || step > 15_000 {
                 assert_eq!(map.remove(&key), expected.remove(&key));

@@ -1,5 +1,5 @@
-//! Clients that read more slowly than a room writes. A full inbox would end their sessions, so they leave the room
-//! before that. They can enter again, and find what they have missed in the archive.
+//! Removes clients that cannot keep up with a room before their inbox overflows, which would close the whole session.
+//! They can rejoin and catch up from the archive.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,25 @@ use router::{Context, INBOX_BYTES_MAX};
 
 use crate::wire::Update;
 
-/// The inboxes are looked at once in so many stanzas. Each stanza may have thousands of recipients.
+/// Number of stanzas between inbox checks. Checks are sampled because each stanza may have thousands of recipients.
 const CHECK_STANZAS: usize = 32;
-/// The same for their size in bytes.
+/// Amount of data that also triggers an inbox check.
 const CHECK_BYTES: usize = 64 << 10;
 const UNREAD_BYTES_MAX: usize = INBOX_BYTES_MAX / 4 * 3;
 
 pub(crate) const UNREAD: Limit = Limit {
     name: "muc_unread",
-    subject: "Stanzas that wait for a client in a room",
+    subject: "Unread stanzas queued for a room occupant",
     unit: Unit::Bytes,
     bounds: &[("session", Bound::Fixed(UNREAD_BYTES_MAX))],
-    excess: "The client leaves the room, and keeps its session. The same happens at 7/8 of the stanzas of its inbox.",
+    excess: "The client is removed from the room but keeps its session. This also happens when its inbox reaches 7/8 \
+         of the stanza limit.",
 };
 
-/// Slow readers of one room on this node.
+/// Tracks one room's slow readers on this node.
 #[derive(Default)]
 pub(crate) struct SlowReaders {
-    /// Clients that get nothing until the room has removed them, with the number of the request for that.
+    /// Clients awaiting removal, with the number of the removal request. Nothing is delivered to them in the meantime.
     leaving: BTreeMap<Jid, i64>,
     /// Stanzas since the last check.
     stanzas: usize,
@@ -34,7 +35,7 @@ pub(crate) struct SlowReaders {
 }
 
 impl SlowReaders {
-    /// Counts a stanza. Returns true if its recipients have to be checked.
+    /// Counts a stanza and returns whether its recipients' inboxes are due for a check.
     pub(crate) fn count(&mut self, stanza: &Stanza) -> bool {
         self.stanzas += 1;
         self.bytes += stanza.size();
@@ -45,7 +46,7 @@ impl SlowReaders {
         is_due
     }
 
-    /// Notes that the request with this number removes a client.
+    /// Suspends delivery to `client` until the removal `request` has been handled.
     pub(crate) fn add(&mut self, client: Jid, request: i64) {
         UNREAD.count_refusal();
         self.leaving.insert(client, request);
@@ -55,14 +56,14 @@ impl SlowReaders {
         self.leaving.contains_key(client)
     }
 
-    /// Forgets the clients that an update removes. They get its stanzas, which tell them so.
+    /// Resumes delivery to the clients that `update` removes, so that they receive their unavailable presence.
     pub(crate) fn update(&mut self, update: &Update) {
         let is_leaving = |client: &Jid, request| !update.knowledge.left.contains(client) && Some(request) > update.done;
         self.leaving.retain(|client, request| is_leaving(client, *request));
     }
 }
 
-/// Whether the inbox of a client on this node is nearly full.
+/// Returns whether `client` has a nearly full inbox on this node.
 pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     let sessions = cx.local_sessions(client);
     let mut sessions = sessions.iter().filter(|session| session.jid == *client);
@@ -72,14 +73,14 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     })
 }
 
-/// The stanza with which a relay asks the room to remove a local client, such as a slow reader.
+/// Builds the stanza that a relay sends to have a local client, such as a slow reader, removed from the room.
 pub(crate) fn removal(client: &Jid, room: &Jid) -> Stanza {
     let error = StanzaError::from(Condition::ResourceConstraint).to_element();
     let presence = Stanza::presence(PresenceType::Error).from(client.clone());
     presence.to(room.clone()).child(&error)
 }
 
-/// Whether a stanza of a local client is a [`removal`].
+/// Returns whether a stanza from a local client is a [`removal`].
 pub(crate) fn is_removal(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Error)
         && StanzaError::of(stanza).is_some_and(|error| error.condition == Condition::ResourceConstraint)

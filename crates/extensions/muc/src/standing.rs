@@ -1,4 +1,4 @@
-//! How a sender stands to a room. Its rates, places and queues are divided by that.
+//! Classifies senders by trust level, which selects their rate limits, slots and queue quotas in a room.
 
 use protocol::{
     Jid,
@@ -8,21 +8,21 @@ use router::{Context, Trust};
 
 use crate::state::RoomState;
 
-/// Position of a sender in the limits of a room.
+/// A sender's trust level in a particular room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Standing {
-    /// An owner, an administrator or a moderator. They share no rate, so that they can always defend the room.
+    /// An owner, admin or moderator. Exempt from shared rate limits, so that they can always defend the room.
     Moderator,
-    /// A member by the will of an administrator, or a sender whom the server trusts.
+    /// A member approved by an admin, or a sender that the server trusts.
     Member,
-    /// Any other account of this server.
+    /// Any other local account.
     LocalUser,
-    /// Anybody else. They count by their domain.
+    /// Anyone else. Strangers are limited per domain.
     Stranger,
 }
 
 impl Standing {
-    /// Standing of the sender with this real address.
+    /// Returns the trust level for the real JID `sender`.
     pub(crate) fn of(cx: &Context, room: &RoomState, sender: &Jid) -> Self {
         let privileges = room.privileges(sender);
         let is_member = privileges.affiliation == Affiliation::Member && room.affiliations.is_granted(sender);
@@ -38,12 +38,13 @@ impl Standing {
     }
 }
 
-/// Whether a sender can have any number of addresses: a user of another server, or a guest.
+/// Returns whether `sender` is a remote user or a guest. These can obtain any number of JIDs, so limits apply per
+/// domain.
 pub(crate) fn counts_by_domain(cx: &Context, sender: &Jid) -> bool {
     cx.trust_policy().trust_of_server(sender) == Trust::RemoteStranger
 }
 
-/// Whether an address is at this domain, or at one of its subdomains.
+/// Returns whether a JID belongs to `domain` or one of its subdomains.
 pub(crate) fn is_within(address: &Jid, domain: &str) -> bool {
     let rest = address.domain().strip_suffix(domain);
     rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))

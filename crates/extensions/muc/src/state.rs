@@ -1,4 +1,5 @@
-//! State of a room: all that its owner node knows. Copies are cheap, so that a request that fails leaves no trace.
+//! A room's in-memory state on its owner node. Each request works on a cheap clone, which is discarded if the request
+//! fails.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,42 +19,43 @@ use crate::{
     rights::{Privileges, Right},
 };
 
-/// Messages kept in memory, for users who enter and for nodes that have missed some.
+/// Maximum number of messages cached for the join history and for catching up lagging nodes.
 pub(crate) const MESSAGES_MAX: usize = 250;
-/// Their bytes.
+/// Maximum size of a room's cached messages.
 pub(crate) const MESSAGES_MAX_BYTES: usize = 1 << 20;
 
-/// State of a room.
+/// A copy-on-write snapshot of a room.
 #[derive(Debug, Clone)]
 pub(crate) struct RoomState {
     pub(crate) address: Jid,
     pub(crate) config: Arc<Config>,
-    /// Whether the room still waits for its creator to configure it. Nobody else may enter (XEP-0045 §10.1.1).
+    /// Whether the room is awaiting its initial configuration, during which only its creator may join (XEP-0045
+    /// §10.1.1).
     pub(crate) is_locked: bool,
     pub(crate) affiliations: Arc<Affiliations>,
     pub(crate) occupants: Arc<Occupants>,
-    /// The last change of the subject.
+    /// The most recent subject change.
     pub(crate) subject: Option<Arc<Logged>>,
     pub(crate) messages: Arc<Messages>,
-    /// Hash of the room's picture (XEP-0486). The picture is only in the database.
+    /// Hash of the room's avatar (XEP-0486). The image itself stays in the database.
     pub(crate) avatar_hash: Option<Arc<str>>,
     /// Users who must wait before their next message (XEP-0500).
     pub(crate) message_pauses: Arc<Pauses>,
-    /// Visitors who must wait before their next request for voice.
+    /// Visitors who must wait before requesting voice again.
     pub(crate) voice_request_pauses: Arc<Pauses>,
 }
 
-/// The last messages of a room, oldest first. Changes of the subject are among them.
+/// A room's most recent messages, including subject changes, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Messages {
     queue: VecDeque<Arc<Logged>>,
     bytes: usize,
-    /// Whether older messages are only in the database, because other rooms need the memory.
+    /// Whether messages were evicted to free memory for other rooms.
     is_shortened: bool,
 }
 
 impl RoomState {
-    /// An empty room.
+    /// Creates an unlocked room with no occupants or history.
     pub(crate) fn new(address: Jid, config: Config, affiliations: Affiliations) -> Self {
         Self {
             address,
@@ -69,8 +71,8 @@ impl RoomState {
         }
     }
 
-    /// Role and affiliation of the user with this real address. The service itself, for which the server's
-    /// administrators act, counts as an owner.
+    /// Returns the role and affiliation for a real JID. The MUC service, which acts for server administrators, counts
+    /// as an owner.
     pub(crate) fn privileges(&self, user: &Jid) -> Privileges {
         if is_service(user, &self.address) {
             return Privileges {
@@ -84,7 +86,7 @@ impl RoomState {
         }
     }
 
-    /// Role and affiliation of an occupant.
+    /// Returns an occupant's role and affiliation.
     pub(crate) fn privileges_of(&self, occupant: &Occupant) -> Privileges {
         Privileges {
             role: occupant.role,
@@ -92,7 +94,7 @@ impl RoomState {
         }
     }
 
-    /// Role of somebody with this affiliation who enters (§5.1.2).
+    /// Returns the role that a user with this affiliation gets on joining (§5.1.2).
     pub(crate) fn default_role(&self, affiliation: Affiliation) -> Role {
         let has_voice = !self.config.is_moderated || self.config.has_default_voice;
         match affiliation {
@@ -104,23 +106,23 @@ impl RoomState {
         }
     }
 
-    /// Role of an occupant after a change of the affiliation.
+    /// Returns an occupant's role after an affiliation change. A promotion never lowers the role.
     pub(crate) fn role_after(&self, role: Role, old: Affiliation, new: Affiliation) -> Role {
         let default = self.default_role(new);
         if new > old { default.max(role) } else { default }
     }
 
-    /// Whether an occupant sees the real addresses of the others.
+    /// Returns whether `viewer` can see other occupants' real JIDs.
     pub(crate) fn sees_addresses(&self, viewer: &Occupant) -> bool {
         self.privileges_of(viewer).may(Right::SeeAddresses, &self.config)
     }
 
-    /// Whether the others see occupants with this role.
+    /// Returns whether the presence of occupants with this role is broadcast.
     pub(crate) fn is_visible(&self, role: Role) -> bool {
         self.config.visible_roles.contains(&role)
     }
 
-    /// Notes a message that the room sends to everybody.
+    /// Adds a message to the history cache, and updates the subject if the message changes it.
     pub(crate) fn remember(&mut self, message: Arc<Logged>) {
         if is_subject_change(&message.stanza) {
             self.subject = Some(message.clone());
@@ -128,7 +130,7 @@ impl RoomState {
         Arc::make_mut(&mut self.messages).push(message);
     }
 
-    /// Forgets the affiliations and hats of a deleted account, or of a deleted domain. Their sessions leave by themselves.
+    /// Removes the affiliations and hats of a deleted account or domain. The affected sessions leave on their own.
     pub(crate) fn forget(&mut self, address: &Jid) {
         Arc::make_mut(&mut self.affiliations).forget(address);
         if !self.config.hats.is_empty() {
@@ -142,7 +144,7 @@ impl Messages {
         self.queue.iter()
     }
 
-    /// Replaces a message that was retracted.
+    /// Replaces a retracted message with its tombstone, if it is cached.
     pub(crate) fn replace(&mut self, message: Arc<Logged>) {
         if let Some(old) = self.queue.iter_mut().find(|old| old.id == message.id) {
             self.bytes = self.bytes + message.stanza.size() - old.stanza.size();
@@ -156,13 +158,13 @@ impl Messages {
         self.bytes = self.queue.iter().map(|message| message.stanza.size()).sum();
     }
 
-    /// Removes the messages before this one, which were deleted.
+    /// Evicts the messages older than `before` after they have been deleted.
     pub(crate) fn forget(&mut self, before: LogId) {
         self.queue.retain(|message| message.id >= before);
         self.bytes = self.queue.iter().map(|message| message.stanza.size()).sum();
     }
 
-    /// Adds the newest message.
+    /// Appends a message, evicting the oldest ones if the cache is full.
     pub(crate) fn push(&mut self, message: Arc<Logged>) {
         self.bytes += message.stanza.size();
         self.queue.push_back(message);
@@ -173,12 +175,12 @@ impl Messages {
         self.bytes
     }
 
-    /// Whether [`Messages::shorten`] has removed some.
+    /// Returns whether [`Messages::shorten`] has evicted messages.
     pub(crate) fn is_shortened(&self) -> bool {
         self.is_shortened
     }
 
-    /// Removes the oldest messages, because other rooms need the memory. The others have at most this size.
+    /// Evicts the oldest messages until at most `max_bytes` remain, to free memory for other rooms.
     pub(crate) fn shorten(&mut self, max_bytes: usize) {
         self.is_shortened = true;
         self.remove_oldest(max_bytes);

@@ -1,5 +1,5 @@
-//! Answers about rooms that no node runs. Many clients request information about many rooms. These requests do not
-//! start the rooms.
+//! Serves read-only requests for unloaded rooms directly from the database. Clients routinely query many rooms, and
+//! those queries should not start room tasks.
 
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 use router::Context;
@@ -18,7 +18,7 @@ use crate::{
     state::RoomState,
 };
 
-/// Answers a stanza for a room that no node runs. Returns false if the room has to run for that.
+/// Handles a stanza for an unloaded room. Returns `false` if the room must be started to handle it.
 pub(crate) async fn answer(cx: &Context, shared: &Shared, room: &Jid, stanza: &Stanza) -> bool {
     let answers = match try_answer(cx, shared, room, stanza).await {
         Ok(Some(answers)) => answers,
@@ -34,11 +34,12 @@ pub(crate) async fn answer(cx: &Context, shared: &Shared, room: &Jid, stanza: &S
     true
 }
 
-/// Whether a stanza asks to enter a room.
+/// Returns whether `stanza` is a join presence.
 pub(crate) fn is_join(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Available) && stanza.has("x", ns::MUC)
 }
 
+/// Returns the responses to send, or `None` if the room must be started.
 async fn try_answer(
     cx: &Context,
     shared: &Shared,
@@ -51,10 +52,11 @@ async fn try_answer(
         (Request::Ignore | Request::Undelivered | Request::Refusal(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
+
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
     let payer = screening::accountable(&parsed, sender);
     let permit = shared.loading.take(cx.trust_policy().origin(payer).to_owned(), 1).await;
-    // The room has lost its node, and the sender may be in it.
+    // Stored occupants mean that the room lost its owner node. The sender may be one of them, so start the room.
     let is_occupied = cx
         .storage()
         .rooms()
@@ -65,6 +67,7 @@ async fn try_answer(
     if matches!(parsed, Request::Presence(PresenceRequest::Leave)) {
         return Ok(Some(Vec::new()));
     }
+
     let loaded = persist::load_without_messages(cx.storage(), service, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
     // A locked room is left over from a crash. A temporary one still exists: its occupants may be about to rejoin.
@@ -78,18 +81,19 @@ async fn try_answer(
     };
     match (&parsed, number) {
         (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
-            // The next stanza of the client waits, so that it cannot start any number of queries.
+            // Await the query inline. This blocks the client's next stanza and so bounds its concurrent queries.
             let answering = lookups::query_archive(cx, shared, &state, number, stanza)?;
             drop((state, permit));
             answering.await;
             return Ok(Some(Vec::new()));
         }
-        // Only a room that runs knows who has hats.
+        // Hats are loaded only for running rooms.
         (Request::Iq(IqRequest::RunCommand(_)), Some(_)) => return Ok(None),
         (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
         (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
         _ => {}
     }
+
     let facts = lookups::facts(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
     let before = state.clone();
     let request = RoomRequest {

@@ -1,5 +1,7 @@
-//! Record of the occupants of a room, for administrators of the server. The owner of a room writes it, together with other
-//! rooms. Nobody waits for that.
+//! The visit log, which shows server administrators who was in a room and when.
+//!
+//! The owner node records joins, leaves and periodic occupant snapshots. Writes run in the background, batched across
+//! rooms.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,40 +15,40 @@ use tokio::{
 
 use crate::occupants::{Occupant, Occupants};
 
-/// Maximum size of the changes that wait for a write, in bytes. One confirmation may exceed that.
+/// Maximum total size of queued changes. A single snapshot may exceed it.
 const WAITING_BYTES_MAX: usize = 4 << 20;
-/// Memory of a change without its names, in bytes.
+/// Memory overhead per change, excluding JIDs and nicknames.
 const CHANGE_BYTES: usize = 400;
-/// Number of changes in one transaction.
+/// Maximum number of changes per transaction.
 const BATCH: usize = 100;
-/// Pause between two writes. The changes meanwhile are written together.
+/// Delay between writes, during which changes accumulate into the next batch.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Pause after a write that failed.
+/// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "muc_visits",
-    subject: "Entries and exits of occupants that wait for the database",
+    subject: "Pending database writes for room joins and leaves",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
-    excess: "The change is not recorded. The next confirmation of the occupants makes up for it.",
+    excess: "The change is not recorded. The next occupant snapshot corrects the visit log.",
 };
 
-/// Changes of all rooms on this node that are not stored yet. Clones share them.
+/// Write queue for all rooms on this node. Clones share the same queue.
 #[derive(Clone)]
 pub(crate) struct VisitLog(Batcher<Unwritten>);
 
-/// A change, and a receiver that tells its room when it is dropped.
+/// A queued change, with a receiver whose drop signals completion to the room.
 type Unwritten = (VisitorsChange, watch::Receiver<()>);
 
-/// Occupants of one room, as they were recorded.
+/// Tracks which of a room's occupants have been recorded.
 pub(crate) struct Visits {
     log: VisitLog,
-    /// `None`: nobody was recorded since this node runs the room.
+    /// The occupants at the last update. `None` forces a snapshot, as when the room has just started on this node.
     recorded: Option<Arc<Occupants>>,
-    /// Time of the next confirmation that they are there.
+    /// Time of the next snapshot, which confirms that the occupants are still present.
     confirm_at: Instant,
-    /// Has a receiver for each change that is not written yet.
+    /// Each queued change holds a receiver.
     unwritten: watch::Sender<()>,
 }
 
@@ -60,7 +62,7 @@ impl Visits {
         }
     }
 
-    /// Records who has entered and left since the last call.
+    /// Records the joins and leaves since the last call, and a snapshot if one is due.
     pub(crate) fn update(&mut self, cx: &Context, room: RoomNumber, occupants: &Arc<Occupants>) {
         let now = Instant::now();
         let mut changes = match &self.recorded {
@@ -74,6 +76,7 @@ impl Visits {
             self.confirm_at = now + storage::Rooms::VISIT_INTERVAL;
         }
         self.recorded = Some(occupants.clone());
+
         let (at, mut writer) = (cx.storage().now(), None);
         for users in changes {
             let bytes = CHANGE_BYTES + size(&users);
@@ -87,7 +90,8 @@ impl Visits {
         }
     }
 
-    /// Records that everybody has left a room that ends. The future completes when all changes of the room are written.
+    /// Records that all occupants have left a destroyed room. The returned future resolves once the room's queued
+    /// changes are written.
     pub(crate) fn end(&mut self, cx: &Context, room: RoomNumber) -> impl Future<Output = ()> + use<> {
         if self.recorded.is_some() {
             self.update(cx, room, &Arc::default());
@@ -96,7 +100,7 @@ impl Visits {
         async move { unwritten.closed().await }
     }
 
-    /// Records nothing until the next update, which begins anew.
+    /// Stops tracking, so that the next update starts over with a snapshot.
     pub(crate) fn pause(&mut self) {
         self.recorded = None;
     }
@@ -114,7 +118,7 @@ async fn write(mut batches: Batches<Unwritten>, cx: Context) {
         let stored = store(&cx, &changes).await;
         drop(receivers);
         if let Err(error) = stored {
-            tracing::warn!(target: "muc", %error, "could not store who was in chat rooms");
+            tracing::warn!(target: "muc", %error, "failed to store room visits");
             sleep(RETRY_DELAY).await;
         } else if !batches.is_empty() {
             sleep(PAUSE).await;
@@ -122,7 +126,7 @@ async fn write(mut batches: Batches<Unwritten>, cx: Context) {
     }
 }
 
-/// After an error, the rest is left out. The next confirmation makes up for it.
+/// Writes `changes`, skipping the remainder after an error. The next snapshot corrects the log.
 async fn store(cx: &Context, changes: &[VisitorsChange]) -> Result<(), StorageError> {
     for batch in changes.chunks(BATCH) {
         cx.storage().rooms().record_visits(batch).await?;
@@ -130,7 +134,7 @@ async fn store(cx: &Context, changes: &[VisitorsChange]) -> Result<(), StorageEr
     Ok(())
 }
 
-/// Occupants who have left, and occupants who have entered.
+/// Returns the leaves and joins between two occupant sets.
 fn differences(before: &Occupants, after: &Occupants) -> Vec<RoomVisitors> {
     let changes = after.changes_since(before).into_iter();
     let users = changes.filter(|(one, other)| one.map(|one| &one.user) != other.map(|other| &other.user));
@@ -149,7 +153,7 @@ fn visitor(occupant: &Occupant) -> RoomVisitor {
     }
 }
 
-/// Bytes of the names.
+/// Returns the total length of the JIDs and nicknames in a change.
 fn size(users: &RoomVisitors) -> usize {
     let size = |one: &RoomVisitor| one.jid.len() + one.nick.len();
     match users {

@@ -1,14 +1,14 @@
-//! Messages between the node that owns a room and the nodes with occupants.
+//! The cluster protocol between a room's owner node and its relays.
 //!
-//! | message | from | meaning |
+//! | Message | Sender | Purpose |
 //! |---|---|---|
-//! | [`Content::Request`] | any node | a stanza of one of its clients |
-//! | [`Content::Report`] | any node | what it knows of the room, for a new owner |
-//! | [`Content::Claimed`] | owner | "I own the room now: report" |
-//! | [`Content::Update`] | owner | stanzas for clients, and what the node has to know |
-//! | [`Content::NotOwner`] | any node | "I do not own the room (any more)" |
-//! | [`Content::Moved`] | owner | a client is on the receiving node now |
-//! | [`Content::Delivered`] | former node of such a client | "I have delivered everything to it" |
+//! | [`Content::Request`] | any node | Forwards a client's stanza. |
+//! | [`Content::Report`] | any node | Sends the node's record to a new owner. |
+//! | [`Content::Claimed`] | owner | Announces ownership and requests a report. |
+//! | [`Content::Update`] | owner | Carries stanzas to deliver, record changes and acks. |
+//! | [`Content::NotOwner`] | any node | States that the sender does not, or no longer does, own the room. |
+//! | [`Content::Moved`] | owner | Assigns a session to the receiving node. |
+//! | [`Content::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
 
 use protocol::{Jid, Stanza};
 use router::SERVICE_MESSAGE_MAX;
@@ -16,20 +16,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{logged::Origin, service::NAME};
 
-/// Largest stanza that a room takes, in bytes. It fits into a message with its recipients.
+/// Maximum size of a stanza sent to a room. Leaves space in a cluster message for the recipient list.
 pub(crate) const STANZA_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 6;
-/// Largest answer of a room, in bytes. It has one recipient.
+/// Maximum size of a room's response, which has only one recipient.
 pub(crate) const ANSWER_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 9;
 
 /// A message between nodes.
 #[derive(Debug, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "nearly all messages are packets")]
 pub(crate) enum Message {
-    /// About one room.
+    /// A message concerning a single room.
     Room(Packet),
-    /// An account or a domain is deleted, so it has no affiliations any more.
+    /// An account or domain was deleted, and its affiliations must be removed.
     Forget(#[serde(with = "jid")] Jid),
-    /// A session at another server or at a component asks to enter a room.
+    /// A session on a remote server or component is joining a room.
     Entering {
         #[serde(with = "jid")]
         room: Jid,
@@ -40,7 +40,7 @@ pub(crate) enum Message {
 
 base::rpc::message!(NAME, Message);
 
-/// A message about a room. On one node, owner and relay pass the content directly.
+/// Addresses content to a room. A room task and relay on the same node exchange the content directly.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Packet {
     #[serde(with = "jid")]
@@ -48,13 +48,13 @@ pub(crate) struct Packet {
     pub(crate) content: Content,
 }
 
-/// Content of a message: see the table above.
+/// A packet's payload. The module documentation describes each variant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Content {
     Request(Request),
     Report(Report),
     Claimed {
-        /// The owner has asked before. Then the node must not wait for the former owner any more.
+        /// Set on a retry, in which case the receiver must stop waiting for the previous owner.
         is_repeated: bool,
     },
     Update(Update),
@@ -62,13 +62,13 @@ pub(crate) enum Content {
     Moved {
         #[serde(with = "jid")]
         session: Jid,
-        /// Former node.
+        /// The session's previous node.
         from: u64,
     },
     Delivered(#[serde(with = "jid")] Jid),
 }
 
-/// A stanza for the room.
+/// A client's stanza, forwarded to the owner node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) origin: Origin,
@@ -81,77 +81,77 @@ pub(crate) struct Request {
     pub(crate) screened_recipients: Vec<Jid>,
 }
 
-/// Part of a report.
+/// One part of a node's record, sent to the owner node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) knowledge: Knowledge,
-    /// Whether the report ends here.
+    /// Whether this is the final part.
     pub(crate) is_complete: bool,
 }
 
-/// Stanzas and knowledge for a node.
+/// Record changes and stanzas that the owner node sends to a relay.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Update {
-    /// Whether the node has to forget everything before.
+    /// Whether the relay must clear its record first.
     pub(crate) is_new: bool,
-    /// Applied first.
+    /// Changes to the relay's record, applied before the deliveries.
     pub(crate) knowledge: Knowledge,
     pub(crate) deliveries: Vec<Delivery>,
-    /// All requests of the node up to this number are done.
+    /// Cumulative ack: all of the node's requests up to this number have been handled.
     pub(crate) done: Option<i64>,
 }
 
-/// A stanza for occupants on one node. Everybody there gets the same one, so it travels once.
+/// A stanza and its recipients on one node. It crosses the link only once, however many recipients there are.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Delivery {
     #[serde(with = "stanza")]
     pub(crate) stanza: Stanza,
-    /// Empty for everybody who is in the room on that node.
+    /// An empty list means all occupants on that node.
     #[serde(with = "jids")]
     pub(crate) to: Vec<Jid>,
-    /// User for whom the room passes the stanza on, if any.
+    /// User on whose behalf the room is forwarding the stanza, if any.
     #[serde(with = "optional_jid")]
     pub(crate) initiator: Option<Jid>,
 }
 
-/// Knowledge of a node about a room, or the changes of it. A new owner collects it from all nodes.
+/// A set of changes to a node's record. A full record is sent as a series of deltas applied to an empty one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Knowledge {
-    /// ID of the room, which tells it from earlier rooms with the same name.
+    /// The room's database ID, which distinguishes it from earlier rooms with the same name.
     pub(crate) room: Option<i64>,
-    /// Sessions on this node, with everything that a new owner needs.
+    /// New or updated sessions on the node.
     pub(crate) sessions: Vec<SessionRecord>,
     /// Sessions that have left.
     #[serde(with = "jids")]
     pub(crate) left: Vec<Jid>,
-    /// Everybody whom the occupants on this node see: nickname, and version of the presence.
+    /// Nickname and presence version of each new or updated visible occupant.
     pub(crate) visible: Vec<(String, i64)>,
-    /// Nicknames that nobody has any more.
+    /// Nicknames that are no longer visible.
     pub(crate) vanished: Vec<String>,
-    /// Recent messages to everybody.
+    /// Origins of recently broadcast messages.
     pub(crate) messages: Vec<Origin>,
-    /// Sequence number of the last change that is included; also its time.
+    /// Sequence number of the last included change, which doubles as its timestamp.
     pub(crate) last_sequence: i64,
 }
 
-/// A session in the room, and its occupant.
+/// The data that a new owner node needs to restore a session and its occupant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SessionRecord {
     #[serde(with = "jid")]
     pub(crate) jid: Jid,
     pub(crate) nick: String,
     pub(crate) role: String,
-    /// Affiliation that the presence has.
+    /// The affiliation last announced in presence.
     pub(crate) affiliation: String,
     /// Version of the occupant's presence.
     pub(crate) version: i64,
-    /// Last presence of the session.
+    /// The session's latest presence.
     #[serde(with = "stanza")]
     pub(crate) presence: Stanza,
 }
 
 impl Knowledge {
-    /// Approximate size in bytes.
+    /// Returns the approximate encoded size in bytes.
     pub(crate) fn size(&self) -> usize {
         let sizes = self
             .sessions
@@ -166,7 +166,7 @@ impl Knowledge {
     }
 }
 
-/// JIDs as text.
+/// Serializes a JID as a string.
 mod jid {
     use protocol::Jid;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
@@ -180,7 +180,7 @@ mod jid {
     }
 }
 
-/// Optional JIDs as text.
+/// Serializes an optional JID as an optional string.
 mod optional_jid {
     use protocol::Jid;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -196,7 +196,7 @@ mod optional_jid {
     }
 }
 
-/// Lists of JIDs as texts.
+/// Serializes a list of JIDs as strings.
 mod jids {
     use protocol::Jid;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
@@ -213,7 +213,7 @@ mod jids {
     }
 }
 
-/// Stanzas as the XML of a stream.
+/// Serializes a stanza as it would appear in an XML stream.
 mod stanza {
     use protocol::Stanza;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
@@ -226,7 +226,7 @@ mod stanza {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Stanza, D::Error> {
         let xml = <&[u8]>::deserialize(deserializer)?;
-        Stanza::parse(xml).map_err(|_| D::Error::custom("the stanza is malformed"))
+        Stanza::parse(xml).map_err(|_| D::Error::custom("malformed stanza"))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Sends notifications to everybody who follows a node: subscribers (XEP-0060 §7.1.2), and for the nodes of accounts also the
-//! clients of contacts that are interested in them (XEP-0163 §4.3).
+//! Notification fan-out to subscribers (XEP-0060 §7.1.2) and, for PEP nodes, to contacts' interested clients (XEP-0163
+//! §4.3).
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -21,25 +21,25 @@ use crate::{
     rights::{Action, Entity},
 };
 
-/// Name of the feature that gets notifications on other nodes of the cluster.
+/// Name of the feature that receives notifications on other cluster nodes.
 pub(crate) const FEATURE: &str = "pubsub";
 
 /// Result of sending notifications.
 #[derive(Default)]
 pub(crate) struct Announced {
-    /// Notifications for the clients of the account that has the node. They are sent after the answer to its request.
+    /// Notifications for the owning account's clients, to be sent after the response to its request.
     pub(crate) to_own_clients: Vec<Stanza>,
-    /// Number of accounts that were informed.
+    /// Number of accounts notified.
     pub(crate) recipients: usize,
-    /// Size of the notifications for subscribers, in bytes.
+    /// Total size of the notifications sent to subscribers.
     pub(crate) bytes: usize,
 }
 
 impl Engine {
-    /// Sends notifications. They are sent in the order of the changes if the caller holds the owner's lock.
+    /// Sends notifications. The caller must hold the owner's lock for them to go out in commit order.
     pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notifications: &[Notification]) -> Announced {
         let (owner, roster) = (call.owner, &call.roster);
-        // Anybody can subscribe to an open node, and must not use up the limits of its publisher that way.
+        // Anyone can subscribe to an open node, so the fan-out must not count against the publisher's limits.
         let cx = &call.cx.without_initiator();
         let mut announced = Announced::default();
         for notification in notifications
@@ -49,7 +49,7 @@ impl Engine {
             let roster = match roster.of_changed(cx, owner, &notification.node).await {
                 Ok(roster) => roster,
                 Err(error) => {
-                    tracing::warn!(target: "pubsub", %error, "could not read the subscribers of a node");
+                    tracing::warn!(target: "pubsub", %error, "failed to load PubSub node subscribers");
                     continue;
                 }
             };
@@ -65,7 +65,7 @@ impl Engine {
         announced
     }
 
-    /// Informs the subscribers of the node and of the collections above it. Returns their number.
+    /// Notifies subscribers of the node and its ancestor collections. Returns the number notified.
     async fn tell_subscribers(
         &self,
         cx: &Context,
@@ -86,15 +86,17 @@ impl Engine {
             let to = &subscriber.jid;
             usize::from(may_reach(cx, message, to) && send(cx, &call.actor.jid, message.clone().to(to.clone())).await)
         };
+
         for subscriber in subscribers_of(notification, &notification.audience.subscribers, 0) {
             if !may_follow(notification, roster, &subscriber.jid, SubscriptionState::Subscribed) {
-                // XEP-0191 §3.3: a blocked contact hears nothing, not even this, and can be unblocked again.
+                // XEP-0191 §3.3: a blocked contact must not even receive an unsubscribe notice, and may be unblocked
+                // later.
                 if !roster.has_blocked(&subscriber.jid) {
                     lost.push(subscriber.jid.clone());
                 }
                 continue;
             }
-            // A subscription that the creator has made for somebody ends when they block the creator.
+            // A subscription that the creator set up for a user ends when that user blocks the creator.
             if subscriber.options.is_unrequested
                 && may_reach(cx, message, &subscriber.jid)
                 && has_blocked(cx, &subscriber.jid, &creator).await
@@ -104,6 +106,7 @@ impl Engine {
             }
             count += tell(subscriber, message).await;
         }
+
         for (depth, (collection, subscribers)) in notification.audience.collections.iter().enumerate() {
             let message = message.clone().child(&collection_header(collection));
             for subscriber in subscribers_of(notification, subscribers, depth + 1) {
@@ -112,13 +115,15 @@ impl Engine {
                 }
             }
         }
+
         if lost.len() + blocking.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
             end_subscriptions(&for_creator, owner, &notification.node, &lost, &blocking).await;
         }
         count
     }
 
-    /// Informs interested clients of the account and of its contacts. Subscribers have got the notification already.
+    /// Notifies the interested clients of the account and its contacts, skipping subscribers, who have already been
+    /// notified.
     async fn tell_contacts(
         self: &Arc<Self>,
         cx: &Context,
@@ -134,6 +139,7 @@ impl Engine {
         let mut recipients = cx.watchers(account);
         recipients
             .retain(|jid| !subscribers.contains(jid) && may_follow(notification, roster, jid, SubscriptionState::None));
+
         for (client, capabilities) in self.remote_clients.of(&account.jid) {
             if recipients.contains(client.bare_str()) {
                 let node = notification.node.name();
@@ -148,6 +154,7 @@ impl Engine {
             }
         }
         announced.recipients += recipients.len();
+
         if !subscribers.contains(&account.jid) {
             let own = self.for_clients(cx, &account.jid, notification.node.name(), message);
             announced.to_own_clients.extend(own);
@@ -156,7 +163,7 @@ impl Engine {
         cx.send_to_nodes(FEATURE, &recipients, message);
     }
 
-    /// The message for each client of an account on this node that is interested in the node.
+    /// Returns a copy of `message` for each of the account's locally connected clients that is interested in `node`.
     pub(crate) fn for_clients(
         self: &Arc<Self>,
         cx: &Context,
@@ -166,7 +173,10 @@ impl Engine {
     ) -> Vec<Stanza> {
         let mut due = Vec::new();
         for session in cx.local_sessions(account) {
-            let presence = session.presence().filter(|_| session.priority().is_some());
+            let presence = session.presence();
+            if session.priority().is_none() {
+                continue;
+            }
             let Some(capabilities) = presence.as_deref().and_then(Capabilities::of) else {
                 continue;
             };
@@ -182,8 +192,10 @@ impl Engine {
         due
     }
 
-    /// The message for a client that is interested in the node. If its interests are unknown, `from` asks the client, and
-    /// the message is sent later.
+    /// Returns a copy of `message` for `client` if it is interested in `node`.
+    ///
+    /// If its interests are not known yet, queries the client on behalf of `from` and sends the message in the
+    /// background.
     fn for_client(
         self: &Arc<Self>,
         cx: &Context,
@@ -215,7 +227,7 @@ impl Engine {
     }
 }
 
-/// The notification as a message without a recipient.
+/// Builds a notification message with no recipient.
 pub(crate) fn notification_message(owner: &Jid, node: &Node, event: &Event) -> Stanza {
     let kind = match node.config.notification_type {
         NotificationType::Headline => MessageType::Headline,
@@ -225,7 +237,7 @@ pub(crate) fn notification_message(owner: &Jid, node: &Node, event: &Event) -> S
     message.child(&event.to_element(node.name()))
 }
 
-/// XEP-0248 §5: says by which collection the subscriber gets a notification.
+/// Builds the header that names the collection a notification was delivered through (XEP-0248 §5).
 fn collection_header(collection: &str) -> Element {
     let header = Element::new("header", ns::HEADERS)
         .attr("name", "Collection")
@@ -233,7 +245,7 @@ fn collection_header(collection: &str) -> Element {
     Element::new("headers", ns::HEADERS).child(header)
 }
 
-/// Whether somebody may still read the node.
+/// Returns whether `jid` still has read access to the node.
 fn may_follow(notification: &Notification, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
     let entity = Entity {
         bare: jid.bare_str(),
@@ -244,7 +256,8 @@ fn may_follow(notification: &Notification, roster: &RosterOwner, jid: &Jid, subs
     is_own || (!roster.has_blocked(jid) && entity.check(Action::Read, &notification.node.config, roster).is_ok())
 }
 
-/// The subscribers that want this notification. `depth`: 0 for those of the node itself, 1 for those of its collection.
+/// Selects the subscribers that want this notification. `depth` is 0 for the node's own subscribers, 1 for its parent
+/// collection's, and so on.
 fn subscribers_of<'a>(
     notification: &Notification,
     subscribers: &'a [Subscriber],
@@ -256,28 +269,30 @@ fn subscribers_of<'a>(
         .filter(move |subscriber| wants(event, subscriber.options, depth))
 }
 
-/// XEP-0248 §6.1: whether a subscription with these options includes the event.
+/// Returns whether a subscription with these options covers `event` (XEP-0248 §6.1).
 fn wants(event: &Event, options: SubscriptionOptions, depth: usize) -> bool {
     let (kind, distance) = match event {
         Event::Associated(_) | Event::Dissociated(_) => (SubscriptionKind::Nodes, depth + 1),
         Event::Published(_) | Event::Retracted(_) | Event::Purged => (SubscriptionKind::Items, depth),
         Event::Configured(_) => (SubscriptionKind::Nodes, depth),
-        // These concern the subscribers of the node alone.
+        // These events go to direct subscribers only.
         Event::Deleted(_) | Event::Subscription(..) => return options.delivers && depth == 0,
     };
-    // The options for collections mean nothing for the items of the node itself.
+    // Collection options do not apply to the subscribed node's own items.
     let is_included = distance == 0 || options.kind == SubscriptionKind::All || options.kind == kind;
     options.delivers && is_included && (distance <= 1 || options.is_deep)
 }
 
-/// Whether a message may reach somebody: a headline for an account without a session does not.
+/// Returns `false` if `message` would be dropped anyway, because it is a headline for an offline local account.
 fn may_reach(cx: &Context, message: &Stanza, to: &Jid) -> bool {
     let is_account = to.local().is_some() && cx.hosts().contains(to.domain());
     message.kind != Kind::Message(MessageType::Headline) || !is_account || cx.has_sessions(to)
 }
 
-/// Sends a message that `author` has caused, unless its recipient has blocked the author. The message has the address of the
-/// node, so the block list would not stop it. Returns whether it was handed to the router, where rules and hooks apply.
+/// Sends a message triggered by `author`, unless the recipient has blocked them. Returns whether it was handed to the
+/// router, which applies rules and hooks.
+///
+/// The message is sent from the service's or owning account's JID, so the usual blocklist check would miss it.
 pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
     let is_relayed = message
         .from
@@ -295,14 +310,15 @@ pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
     true
 }
 
-/// Whether a user of this server has blocked somebody. If the database does not answer, delivery to that user fails, too.
+/// Returns whether the local `user` has blocked `other`. Database errors count as not blocked, since delivery to that
+/// user would fail as well.
 pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
     let is_account = user.local().is_some() && cx.hosts().contains(user.domain());
     is_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
 }
 
-/// XEP-0163 §6.1: ends subscriptions of entities that may no longer read the node, and tells them. Those of
-/// `blocking` end without a message.
+/// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The JIDs in `blocking` are
+/// unsubscribed silently.
 async fn end_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
     let end = async {
         let mut change = cx.storage().pubsub().change(&owner.stored).await?;
@@ -312,7 +328,7 @@ async fn end_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers
         change.commit().await
     };
     if let Err(error) = end.await {
-        tracing::warn!(target: "pubsub", %error, "could not end subscriptions without access; the next notice tries again");
+        tracing::warn!(target: "pubsub", %error, "failed to cancel unauthorized subscriptions; retrying on the next notification");
         return;
     }
     for jid in subscribers {

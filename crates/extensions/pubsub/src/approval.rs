@@ -1,4 +1,4 @@
-//! XEP-0060 §8.6: owners approve subscriptions with a form.
+//! The data form that node owners use to approve subscriptions (XEP-0060 §8.6).
 
 use protocol::{
     Element, Jid, Kind, MessageType, Stanza, ns,
@@ -12,7 +12,7 @@ const NODE: &str = "pubsub#node";
 const SUBSCRIBER: &str = "pubsub#subscriber_jid";
 const ALLOW: &str = "pubsub#allow";
 
-/// An owner's decision about a subscription.
+/// An owner's decision on a pending subscription.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Approval {
     pub(crate) node: String,
@@ -21,7 +21,7 @@ pub(crate) struct Approval {
 }
 
 impl Approval {
-    /// The decision as an owner's request (§8.8.2).
+    /// Converts the decision to the equivalent subscription management request (§8.8.2).
     pub(crate) fn to_request(&self) -> Element {
         let subscription = Element::new("subscription", ns::PUBSUB_OWNER)
             .attr("jid", &self.subscriber)
@@ -31,10 +31,10 @@ impl Approval {
     }
 }
 
-/// Message that asks an owner for a decision.
+/// Builds the message that asks an owner to approve a subscription.
 pub(crate) fn request(from: &Jid, owner: &Jid, node: &str, subscriber: &Jid) -> Stanza {
     let form = Form::of_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION)
-        .title("Request for a subscription")
+        .title("Subscription request")
         .field(Field::new(NODE, FieldKind::TextSingle).label("Node").value(node))
         .field(
             Field::new(SUBSCRIBER, FieldKind::JidSingle)
@@ -50,7 +50,7 @@ pub(crate) fn request(from: &Jid, owner: &Jid, node: &str, subscriber: &Jid) -> 
     message.from(from.clone()).to(owner.clone()).child(&form.to_element())
 }
 
-/// The decision in a message; `None` for other messages.
+/// Parses a submitted approval form. Returns `None` for any other message.
 pub(crate) fn answer(message: &Stanza) -> Option<Approval> {
     if !matches!(message.kind, Kind::Message(kind) if kind != MessageType::Error) {
         return None;

@@ -1,4 +1,4 @@
-//! One request about the nodes of an owner: who sent it, and what it may use.
+//! Per-request context: the requester, the owner of the target nodes, and helpers for storage and access checks.
 
 use std::sync::Arc;
 
@@ -15,48 +15,48 @@ use crate::{
     strangers::Rates,
 };
 
-/// Size at which a list in an answer to a client of this server is cut, in bytes.
+/// Size at which lists in responses to local clients are truncated.
 pub(crate) const ANSWER_BYTES: usize = 1024 * 1024;
 
 /// Sender of a request.
 #[derive(Clone)]
 pub(crate) struct Actor {
-    /// Address as in the request: that of a client, or a bare one.
+    /// The full or bare JID that the request came from.
     pub(crate) jid: Jid,
-    /// Whether it has an account on this server.
+    /// Whether the sender has a local account.
     pub(crate) is_account: bool,
-    /// Whether it is a guest, whose address does not last.
+    /// Whether the sender is a guest with a temporary JID.
     pub(crate) is_guest: bool,
-    /// Whether it may do everything: the account itself at its own nodes, and the host at its service.
+    /// Whether the sender bypasses access checks: an account on its own PEP nodes, or a host on its service.
     pub(crate) is_owner: bool,
 }
 
-/// A request about the nodes of an owner.
+/// The context of one request against an owner's nodes.
 pub(crate) struct Call<'a> {
     pub(crate) cx: &'a Context,
     pub(crate) owner: &'a Owner,
     pub(crate) actor: Actor,
     pub(crate) settings: Settings,
     pub(crate) roster: RosterOwner,
-    /// Locked while all subscriptions or affiliations of a node are read for an answer. That can take ten megabytes.
+    /// Held while loading a node's full subscription or affiliation list, which can take 10 MB of memory.
     pub(crate) list_lock: Arc<Mutex<()>>,
     pub(crate) rates: Arc<Rates>,
 }
 
-/// Nodes.
+/// Node lookup.
 impl Call<'_> {
-    /// Starts a change. Nothing else of the database may be used until it ends.
+    /// Begins a transaction. The caller must not access the database in any other way until it ends.
     pub(crate) async fn change(&self) -> Result<PubsubChange, StanzaError> {
         self.stored(self.cx.storage().pubsub().change(&self.owner.stored).await)
     }
 
-    /// Finds a node, and keeps others from changing it until the change ends.
+    /// Looks up a node and locks it for the rest of the transaction.
     pub(crate) async fn find(&self, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
         let found = self.stored(change.node(name, self.bare()).await)?;
         Ok(found.map(|(stored, relation)| Node::read(self.bare(), stored, &relation)))
     }
 
-    /// Like [`Call::find`], with an error if the sender may not do this, or if there is no such node.
+    /// Like [`Call::find`], but fails if the node does not exist or the sender may not perform `action`.
     pub(crate) async fn node(
         &self,
         change: &mut PubsubChange,
@@ -68,7 +68,7 @@ impl Call<'_> {
         Ok(node)
     }
 
-    /// Like [`Call::node`], for a request that changes nothing.
+    /// Like [`Call::node`], but for read-only requests.
     pub(crate) async fn read(&self, name: &str, action: Action) -> Result<Node, StanzaError> {
         let pubsub = self.cx.storage().pubsub();
         let found = self.stored(pubsub.node(&self.owner.stored.jid, name, self.bare()).await)?;
@@ -79,23 +79,24 @@ impl Call<'_> {
     }
 }
 
-/// Rights.
+/// Access control.
 impl Call<'_> {
-    /// The account that has the nodes.
+    /// Returns the account that owns the nodes.
     ///
     /// # Errors
-    /// If a service has them.
+    /// Returns `service-unavailable` if the nodes belong to a service.
     pub(crate) fn account(&self) -> Result<&Account, StanzaError> {
         let account = self.owner.account.as_deref();
         account.ok_or_else(|| Condition::ServiceUnavailable.into())
     }
 
-    /// Bare JID of the sender.
+    /// Returns the sender's bare JID.
     pub(crate) fn bare(&self) -> &str {
         self.actor.jid.bare_str()
     }
 
-    /// Size at which a list in the answer is cut, in bytes. An answer to a room may go on to another server, too.
+    /// Returns the size at which lists in the response are truncated. Rooms get the remote limit, because they may
+    /// forward the response to a remote server.
     pub(crate) fn answer_bytes(&self) -> usize {
         match self.cx.hosts().contains(self.actor.jid.domain()) {
             true => ANSWER_BYTES,
@@ -103,13 +104,13 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the sender must not find out that there is such an account. To strangers, missing accounts, missing nodes
-    /// and nodes that they may not read are the same.
+    /// Returns whether the account's existence must be hidden from the sender. Strangers cannot distinguish between a
+    /// missing account, a missing node and a node they may not read.
     pub(crate) fn is_stranger(&self) -> bool {
         !self.owner.is_service() && !self.actor.is_owner && !self.roster.is_seen_by(self.bare())
     }
 
-    /// The error for a request that the sender may not make.
+    /// Returns the error for a denied request: `item-not-found` for strangers, and `error` for everyone else.
     pub(crate) fn refusal(&self, error: impl Into<StanzaError>) -> StanzaError {
         match self.is_stranger() {
             true => Condition::ItemNotFound.into(),
@@ -117,10 +118,10 @@ impl Call<'_> {
         }
     }
 
-    /// Checks whether the sender may do this.
+    /// Checks that the sender may perform `action` on `node`.
     ///
     /// # Errors
-    /// The reason, or for strangers that there is no such node.
+    /// Returns the reason for the denial, or `item-not-found` for strangers.
     pub(crate) fn check(&self, action: Action, node: &Node) -> Result<(), StanzaError> {
         if self.actor.is_owner {
             return Ok(());
@@ -130,10 +131,10 @@ impl Call<'_> {
         checked.map_err(|error| self.refusal(error))
     }
 
-    /// Checks the address of a subscriber.
+    /// Checks that the subscriber `jid` belongs to the sender.
     ///
     /// # Errors
-    /// `otherwise`, if it is not that of the sender, with or without a resource.
+    /// Returns `otherwise` if the bare JIDs differ.
     pub(crate) fn check_own(
         &self,
         node: &Node,
@@ -148,24 +149,23 @@ impl Call<'_> {
     }
 }
 
-/// The database.
+/// Storage.
 impl Call<'_> {
-    /// Result of a query, with the error for the sender. If the database does not answer, that is logged.
+    /// Maps a storage error to a stanza error, logging it if the database is unavailable.
     pub(crate) fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, StanzaError> {
         result.map_err(|error| storage_error(self.cx, &error))
     }
 
-    /// Makes a change permanent.
     pub(crate) async fn commit(&self, change: PubsubChange) -> Result<(), StanzaError> {
         self.stored(change.commit().await)
     }
 }
 
-/// The error for the sender of a request that the database refused, or did not answer.
+/// Converts a storage error to the stanza error returned to the sender.
 pub(crate) fn storage_error(cx: &Context, error: &StorageError) -> StanzaError {
     match error {
         StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
         StorageError::Nul => StanzaError::new(Condition::NotAcceptable),
-        _ => cx.unavailable("reading or changing nodes", error),
+        _ => cx.unavailable("accessing PubSub nodes", error),
     }
 }

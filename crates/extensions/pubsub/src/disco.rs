@@ -1,4 +1,4 @@
-//! XEP-0060 §5.1 to §5.5: service discovery of nodes, and what the server says that it can do with them.
+//! Service discovery for PubSub features, nodes and items (XEP-0060 §5.1 to §5.5).
 
 use protocol::{
     Element, Jid, StanzaError, ns,
@@ -13,10 +13,10 @@ use protocol::{
 
 use crate::{call::Call, node::Node, rights::Action};
 
-/// Creates lists of features. Those before the bar are the same for accounts and services.
+/// Defines the advertised feature lists. Features before the first `|` are common to accounts and services.
 macro_rules! features {
     ($($common:literal)+ | account: $($account:literal)+ | service: $($service:literal)+) => {
-        /// Features of accounts. Clients choose their requests by them.
+        /// Features advertised by accounts, which clients use to decide what requests to send.
         pub(crate) const ACCOUNT_FEATURES: &[&str] = &[
             "urn:xmpp:bookmarks-conversion:0",
             "urn:xmpp:bookmarks:1#compat",
@@ -27,7 +27,7 @@ macro_rules! features {
             $(concat!("http://jabber.org/protocol/pubsub#", $account),)+
         ];
 
-        /// Features of services.
+        /// Features advertised by services.
         pub(crate) const SERVICE_FEATURES: &[&str] = &[
             ns::PUBSUB,
             $(concat!("http://jabber.org/protocol/pubsub#", $common),)+
@@ -53,19 +53,20 @@ features! {
     | service: "access-open" "collections" "get-pending"
 }
 
-/// Maximum number of entries in one answer.
+/// Maximum number of entries per response.
 const ENTRIES_MAX: usize = 1_000;
-/// Number of nodes that are read at a time.
+/// Number of nodes fetched per query.
 const STEP: u32 = 200;
-/// Maximum number of nodes that are read for one answer, whether or not the asker may see them.
+/// Maximum number of nodes scanned per response, including those hidden from the requester.
 const READ_MAX: usize = 10_000;
 
-/// The nodes that the asker may read, by name. Those in collections are found there.
+/// Lists the top-level nodes that the requester may read, ordered by name. Child nodes are listed under their
+/// collection.
 pub(crate) async fn nodes(call: &Call<'_>) -> Result<Vec<Item>, StanzaError> {
     list(call, None, None).await.map(|(items, _)| items)
 }
 
-/// The service's nodes, page by page.
+/// Returns a page of the service's top-level nodes.
 pub(crate) async fn node_list(call: &Call<'_>, payload: &Element) -> Result<Element, StanzaError> {
     let page = PageRequest::find_in(payload)?;
     let (items, is_complete) = list(call, None, page.as_ref()).await?;
@@ -79,7 +80,8 @@ pub(crate) async fn node_list(call: &Call<'_>, payload: &Element) -> Result<Elem
     Ok(items.children_from((page.is_some() || !is_complete).then(|| info.to_element())))
 }
 
-/// A page of the nodes in a collection, or in none, and whether it is the last one. Pages are read forwards.
+/// Returns a page of the nodes in `collection` (or at the top level) and whether it is the last page. Only forward
+/// pagination is supported.
 async fn list(
     call: &Call<'_>,
     collection: Option<&str>,
@@ -90,6 +92,7 @@ async fn list(
     let mut after = page.map_or(Ok(""), PageRequest::after)?.to_owned();
     let (pubsub, mut items, mut read) = (call.cx.storage().pubsub(), Vec::new(), 0);
     let mut bytes = 0;
+
     while read < READ_MAX {
         let rows = call.stored(pubsub.nodes(&call.owner.stored.jid, call.bare(), &after, STEP).await)?;
         let is_last = rows.len() < STEP as usize;
@@ -121,16 +124,16 @@ fn entry(call: &Call<'_>, node: &Node) -> Item {
     }
 }
 
-/// Size of an entry in XML, in bytes.
+/// Returns an entry's serialized size in bytes.
 fn entry_bytes(item: &Item) -> usize {
     let texts = [&item.node, &item.name].into_iter().flatten();
     "<item jid='' node='' name=''/>".len() + item.jid.as_str().len() + texts.map(String::len).sum::<usize>()
 }
 
-/// Information about one node, or its items.
+/// Handles a disco#info or disco#items query for one node.
 ///
 /// # Errors
-/// If the asker may not know of the node.
+/// Fails if the node is not visible to the requester.
 pub(crate) async fn node(call: &Call<'_>, name: &str, payload: &Element) -> Result<Element, StanzaError> {
     match payload.is("query", ns::DISCO_INFO) {
         true => {
@@ -144,7 +147,7 @@ pub(crate) async fn node(call: &Call<'_>, name: &str, payload: &Element) -> Resu
     }
 }
 
-/// §5.3, §5.4: kind and description of a node.
+/// Returns a node's type and metadata (§5.3, §5.4).
 async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     let count = call.stored(call.cx.storage().pubsub().count_subscriptions(&node.stored).await)?;
     let config = &node.config;
@@ -173,7 +176,7 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     Ok(info.to_element())
 }
 
-/// §5.5: the ids of the newest items, or the nodes in a collection.
+/// Lists a leaf's newest item IDs or a collection's child nodes (§5.5).
 async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     let items = match node.config.kind {
         NodeKind::Collection => list(call, Some(node.name()), None).await?.0,
@@ -199,7 +202,7 @@ async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     Ok(items.to_element())
 }
 
-/// §5.1: what a service is.
+/// Returns the service's identity and features (§5.1).
 pub(crate) fn service_info() -> Info {
     Info {
         identities: vec![identity("service", Some("Publish-subscribe"))],
@@ -208,7 +211,7 @@ pub(crate) fn service_info() -> Info {
     }
 }
 
-/// Entry of a service among the items of its host.
+/// Returns the service's entry in its host's disco#items.
 pub(crate) fn service_item(domain: &Jid) -> Item {
     Item {
         jid: domain.clone(),

@@ -1,4 +1,4 @@
-//! State that accounts and services share.
+//! State shared by PEP and the PubSub services.
 
 use std::{collections::hash_map::RandomState, hash::BuildHasher, sync::Arc};
 
@@ -22,46 +22,45 @@ use crate::{
     waiting_items::WaitingItems,
 };
 
-/// Number of locks for all owners. Two owners may share one.
+/// Number of lock stripes. Different owners may hash to the same lock.
 const LOCKS: usize = 256;
-/// Memory for notifications that wait until it is known whether their client wants them, in bytes.
+/// Memory budget for notifications deferred until their recipient's interests are known.
 const NOTIFICATION_BYTES_MAX: usize = 32 << 20;
-/// The part of it for the notifications of one account.
+/// The portion of that budget available to one publishing account.
 const NOTIFICATION_BYTES_SHARE: usize = 2 << 20;
-/// Memory for the task of one waiting notification, in bytes. So a budget also limits their number.
+/// Task overhead charged per deferred notification, so that the budget also bounds their number.
 const TASK_BYTES: usize = 2048;
-/// Maximum number of clients on other servers that wait for last items.
+/// Maximum number of remote clients waiting for last items.
 const WAITING_REMOTE_CLIENTS_MAX: usize = 20_000;
-/// Those of them at one domain.
 const WAITING_REMOTE_CLIENTS_SHARE: usize = 5_000;
 
 pub(crate) const WAITING_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
-    subject: "Notifications that wait until a client has told its capabilities",
+    subject: "Notifications deferred until a client reports its capabilities",
     unit: Unit::Bytes,
     bounds: &[
-        ("server", Bound::Fixed(NOTIFICATION_BYTES_MAX)),
+        ("node", Bound::Fixed(NOTIFICATION_BYTES_MAX)),
         ("publishing account", Bound::Fixed(NOTIFICATION_BYTES_SHARE)),
     ],
-    excess: "The notification is left out.",
+    excess: "The notification is dropped.",
 };
 
 pub(crate) const WAITING_CLIENTS: Limit = Limit {
     name: "pubsub_waiting_clients",
-    subject: "Clients on other servers that are asked for their capabilities, or wait for last items",
+    subject: "Remote clients with a pending capabilities query or pending last items",
     unit: Unit::Count,
     bounds: &[
-        ("server", Bound::Fixed(WAITING_REMOTE_CLIENTS_MAX)),
+        ("node", Bound::Fixed(WAITING_REMOTE_CLIENTS_MAX)),
         ("remote domain", Bound::Fixed(WAITING_REMOTE_CLIENTS_SHARE)),
     ],
-    excess: "The client gets no last items.",
+    excess: "The client receives no last items.",
 };
 
-/// Lock of an owner. Whoever changes its nodes holds it until everybody is informed. So all clients on this server get
-/// the notifications in the order of the changes.
+/// Guard for an owner's nodes. Writers hold it until all notifications have been sent, so local clients receive them in
+/// commit order.
 pub(crate) type OwnerLock = OwnedMutexGuard<()>;
 
-/// State of publish-subscribe on this server.
+/// PubSub state on this cluster node.
 pub(crate) struct Engine {
     settings: ReadSettings,
     locks: Vec<Arc<Mutex<()>>>,
@@ -109,49 +108,53 @@ impl Engine {
         (self.settings)()
     }
 
-    /// Domain of the service of a host; `None` if there is none.
+    /// Returns the domain of a host's PubSub service, or `None` if the service is disabled.
     pub(crate) fn service_of(&self, host: &str) -> Option<Jid> {
         let name = self.settings().service;
-        format!("{name}.{host}").parse().ok().filter(|_| !name.is_empty())
+        if name.is_empty() {
+            return None;
+        }
+        format!("{name}.{host}").parse().ok()
     }
 
-    /// Waits for the owner's lock. A holder must not wait for another owner.
+    /// Acquires the owner's lock. To avoid deadlock, never acquire another owner's lock while holding it.
     pub(crate) async fn lock(&self, owner: &Owner) -> OwnerLock {
         let index = self.hasher.hash_one(owner.jid.as_str()) % LOCKS as u64;
-        let lock = &self.locks[usize::try_from(index).expect("below the length")];
+        let lock = &self.locks[usize::try_from(index).expect("lock index fits in usize")];
         Arc::clone(lock).lock_owned().await
     }
 
-    /// Waits for the owner's lock until `deadline`; none: without a limit.
+    /// Acquires the owner's lock, giving up at `deadline` if there is one.
     ///
     /// # Errors
-    /// If other changes take too long.
+    /// Returns `resource-constraint` if the deadline passes first.
     pub(crate) async fn lock_before(&self, owner: &Owner, deadline: Option<Instant>) -> Result<OwnerLock, StanzaError> {
         let Some(deadline) = deadline else {
             return Ok(self.lock(owner).await);
         };
         let lock = timeout_at(deadline, self.lock(owner)).await.ok();
-        // The time may be over before the first attempt, and a free lock is given even then.
-        lock.filter(|_| Instant::now() < deadline).ok_or_else(|| {
-            StanzaError::with_text(
+        // `timeout_at` acquires an uncontended lock even if the deadline has already passed.
+        match lock {
+            Some(lock) if Instant::now() < deadline => Ok(lock),
+            _ => Err(StanzaError::with_text(
                 Condition::ResourceConstraint,
-                "nothing was changed, because other changes take too long; try again later",
-            )
-        })
+                "nothing was changed because other changes are taking too long; try again later",
+            )),
+        }
     }
 
-    /// Reserves memory for a notification that waits until it is known whether its client wants it; `None` if there is none.
+    /// Reserves memory for a deferred notification. Returns `None` if the budget is exhausted.
     pub(crate) fn reserve_notification(&self, notification: &Stanza) -> Option<Permit<String>> {
         let sender = notification.from.as_ref().map_or("", Jid::as_str);
         reserve(&self.waiting_notifications, sender, notification.size() + TASK_BYTES)
     }
 
-    /// Reserves a place for a client on another server that waits for last items; `None` if there is none.
+    /// Reserves a slot for a remote client that is waiting for last items. Returns `None` if none is free.
     pub(crate) fn reserve_remote_client(&self, origin: &str) -> Option<Permit<String>> {
         reserve(&self.waiting_remote_clients, origin, 1)
     }
 
-    /// Asks a client for its interests if they are unknown, and then runs `then`. `from` is the address that asks.
+    /// Runs `then` in the background once a client's interests are known, querying it on behalf of `from` if necessary.
     pub(crate) fn when_known<W: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         cx: &Context,
@@ -161,14 +164,14 @@ impl Engine {
         then: impl FnOnce(Context, Arc<Interests>) -> W + Send + 'static,
     ) {
         let (engine, cx) = (self.clone(), cx.clone());
-        // Nothing waits for this task: the client may never answer.
+        // Detached, because the client may never respond.
         tokio::spawn(async move {
             let interests = engine.clients.learn(&cx, &from, &client, &capabilities).await;
             cx.spawn(then(cx.clone(), interests));
         });
     }
 
-    /// Prepares a request. `creator`: whose contacts count at a service.
+    /// Builds the context for a request. On a service, roster-based access checks use the roster of `creator`.
     pub(crate) async fn call<'a>(
         &self,
         cx: &'a Context,
@@ -189,7 +192,7 @@ impl Engine {
     }
 }
 
-/// Takes an amount without waiting. If it is not free, counts a dropped notification.
+/// Tries to reserve `amount` without waiting, and counts a dropped notification on failure.
 fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<String>> {
     let reserved = budget.try_take(key.to_owned(), amount).ok();
     if reserved.is_none() {
@@ -198,7 +201,7 @@ fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<S
     reserved
 }
 
-/// Error for a node of an account that does not exist. It is the same if the node is missing or hidden.
+/// Returns the error for a nonexistent account, which is deliberately the same as for a missing or hidden node.
 pub(crate) fn no_node() -> StanzaError {
     Condition::ItemNotFound.into()
 }
@@ -210,7 +213,7 @@ mod tests {
 
     use super::*;
 
-    /// A client may never say what its interests are.
+    /// A client may never report its interests.
     #[test]
     fn waiting_notifications_are_limited_in_number_and_size() {
         let engine = Engine::new(Box::new(Settings::default));
@@ -222,10 +225,10 @@ mod tests {
             let of_other = |number| {
                 notification
                     .clone()
-                    .from(format!("u{number}@localhost").parse().expect("an address"))
+                    .from(format!("u{number}@localhost").parse().expect("valid JID"))
             };
             let is_free = |number| engine.reserve_notification(&of_other(number)).is_some();
-            assert!((0..100).all(is_free), "other senders have budgets, too");
+            assert!((0..100).all(is_free), "other senders should have their own budgets");
         }
     }
 
@@ -240,7 +243,7 @@ mod tests {
     #[tokio::test]
     async fn a_change_does_not_begin_after_its_deadline() {
         let engine = Engine::new(Box::new(Settings::default));
-        let domain = "pubsub.localhost".parse().expect("a domain");
+        let domain = "pubsub.localhost".parse().expect("valid domain");
         let owner = Owner::service(domain, "localhost", HostId::new(1));
         let deadline = Some(Instant::now());
         let refusal = async || {
@@ -253,7 +256,7 @@ mod tests {
         assert_eq!(
             refusal().await,
             Some(Condition::ResourceConstraint),
-            "nobody has the lock"
+            "should fail even when the lock is free"
         );
         assert!(engine.lock_before(&owner, None).await.is_ok());
     }

@@ -1,7 +1,7 @@
-//! Last items for sessions whose interests have changed, or are not known yet.
+//! Sends last items to sessions whose interests have changed or are not known yet.
 //!
-//! A client can announce other features faster than it can be asked, and faster than the database finds the items. So
-//! each session has at most one task for this, and the task skips all changes but the newest.
+//! A client can change its capabilities faster than the server can query it or load the items. Each session therefore
+//! has at most one task, which coalesces pending changes into the latest one.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,17 +15,17 @@ use crate::{
     last_items,
 };
 
-/// New features of a client.
+/// A change in a client's capabilities.
 pub(crate) struct Change {
     pub(crate) capabilities: Capabilities,
     /// Interests whose last items the client already has.
     pub(crate) before: Arc<Interests>,
-    /// True if the client also gets the last items of its subscriptions.
+    /// Whether this is the client's initial presence, in which case it also receives last items for its subscriptions.
     pub(crate) has_come_online: bool,
 }
 
 impl Change {
-    /// Includes an earlier change whose items were not sent.
+    /// Merges in an earlier change whose items were never sent.
     fn after(self, earlier: Option<Self>) -> Self {
         match earlier {
             Some(earlier) if !self.has_come_online => Self {
@@ -37,19 +37,19 @@ impl Change {
     }
 }
 
-/// Sessions that have a task, by their number.
+/// Sessions with a running task, keyed by session generation.
 #[derive(Default)]
 pub(crate) struct InterestChanges(Mutex<HashMap<u64, Entry>>);
 
 #[derive(Default)]
 struct Entry {
     next: Option<Change>,
-    /// Dropped when the task's current change is no longer the newest.
+    /// Dropped to signal that the change being processed has been superseded.
     current: Option<oneshot::Sender<()>>,
 }
 
 impl InterestChanges {
-    /// Adds a change. Returns whether a task must be started.
+    /// Queues a change. Returns whether the caller must spawn a task.
     fn add(&self, session: u64, change: Change) -> bool {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
@@ -59,8 +59,8 @@ impl InterestChanges {
         is_first
     }
 
-    /// Takes the next change, with a future that ends when there is a newer one. After `None`, the next [`Self::add`]
-    /// needs a new task.
+    /// Takes the next change, along with a future that completes when it is superseded. Once this returns `None`, the
+    /// next [`Self::add`] requires a new task.
     fn next(&self, session: u64) -> Option<(Change, oneshot::Receiver<()>)> {
         let mut sessions = self.0.lock();
         let entry = sessions.get_mut(&session)?;
@@ -74,10 +74,10 @@ impl InterestChanges {
     }
 }
 
-/// Sends a session the last items of its new interests. Asks the client for them if necessary.
+/// Sends a session the last items for its new interests in the background, querying the client if necessary.
 pub(crate) fn send_later(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, change: Change) {
     if engine.interest_changes.add(session.generation, change) {
-        // Nothing waits for this task: the client may never answer.
+        // Detached, because the client may never respond.
         tokio::spawn(serve(engine.clone(), cx.clone(), session.clone()));
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn send_later(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
 async fn serve(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
     tokio::select! {
         () = serve_changes(&engine, &cx, &session) => {}
-        // The task would keep the session in memory while it waits for an answer.
+        // Otherwise the task would keep the session in memory while awaiting a response.
         () = session.ended() => {
             engine.interest_changes.0.lock().remove(&session.generation);
         }
@@ -109,14 +109,15 @@ async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session
         if names.is_empty() && !change.has_come_online {
             continue;
         }
+
         let (engine, context, session) = (engine.clone(), cx.clone(), session.clone());
         let (sending, sent) = oneshot::channel::<()>();
-        // The server waits for this part before it stops.
+        // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {
             last_items::send_seen(&engine, &context, &session, &names, change.has_come_online).await;
             drop(sending);
         });
-        // A session has only one query at a time.
+        // Limit each session to one database query at a time.
         let _ = sent.await;
     }
 }

@@ -1,5 +1,6 @@
-//! Last items, sent again to clients that come online (XEP-0060 §6.1.7, XEP-0163 §4.3.4). Everything that a client is due
-//! is read with one query.
+//! Delivery of last published items to clients that come online (XEP-0060 §6.1.7, XEP-0163 §4.3.4).
+//!
+//! All items for a client are loaded in a single query.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,28 +27,30 @@ use crate::{
     waiting_items::{self, WaitingNode},
 };
 
-/// Cost of a change of capabilities against the client's rate limit, in bytes. A change causes a request to the client, or
-/// queries to the database.
+/// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
+/// queries.
 const CHANGE_COST: usize = 2048;
 
-/// The last item of a node as a message without a recipient.
+/// Builds a last-item notification with no recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
     let delay = Delay::new(owner.clone(), item.published_at);
     let mut item = published(&node.config, item);
-    item.payload = item.payload.filter(|_| node.config.delivers_payloads);
+    if !node.config.delivers_payloads {
+        item.payload = None;
+    }
     notification_message(owner, node, &Event::Published(Some(item))).child(&delay.to_element())
 }
 
-/// A client that gets last items.
+/// A recipient of last items.
 struct Client<'a> {
     jid: &'a Jid,
-    /// Names of the nodes that it is interested in.
+    /// Names of the nodes that the client is interested in.
     names: &'a [String],
-    /// Whether it gets those of the nodes that it has subscribed to, too.
+    /// Whether this is the client's initial presence, in which case its subscriptions are included.
     has_come_online: bool,
 }
 
-/// Sends a session that has just become available what it is due.
+/// Sends last items to a session that has just become available.
 pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
     if session.account.is_anonymous {
         return;
@@ -59,7 +62,7 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
         return send_seen(engine, cx, session, interests.names(), true).await;
     }
     session.add_cost(CHANGE_COST);
-    // The client is asked meanwhile. Its answer comes after this presence.
+    // Query the client in the background, since its response can only be processed after this presence.
     let change = Change {
         capabilities,
         before: Arc::default(),
@@ -68,7 +71,7 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     interest_changes::send_later(engine, cx, session, change);
 }
 
-/// Sends a session the last items of nodes that it is interested in only since its last presence.
+/// Sends a session the last items for interests added since its previous presence.
 pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, before: &Stanza) {
     let before = Capabilities::of(before);
     let capabilities = session.presence().as_deref().and_then(Capabilities::of);
@@ -88,7 +91,7 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
     interest_changes::send_later(engine, cx, session, change);
 }
 
-/// Sends a contact's clients the last items of an account whose presence it sees from now on.
+/// Sends an account's last items to a contact who has just gained access to its presence.
 pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account: &Jid, contact: &Jid) {
     send_of_one(engine, cx, account, contact).await;
     for (client, capabilities) in engine.remote_clients.of(account) {
@@ -100,8 +103,10 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
     cx.send_to_nodes(FEATURE, [contact], &shown);
 }
 
-/// Handles a message from another node for an account with sessions here: a notification for interested clients, or presence
-/// of an account whose last items they are due.
+/// Handles a stanza from a cluster peer for a locally connected account.
+///
+/// A message is a notification for interested clients. A presence names an account whose last items they should
+/// receive.
 pub(crate) async fn on_node_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     match (stanza.kind, &stanza.from, Event::node_of(stanza)) {
         (Kind::Message(_), _, Some(node)) => {
@@ -115,7 +120,7 @@ pub(crate) async fn on_node_message(engine: &Arc<Engine>, cx: &Context, account:
     }
 }
 
-/// Sends an account's clients on this node the last items of one owner.
+/// Sends one owner's last items to the locally connected clients of `account`.
 async fn send_of_one(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
     for session in cx.local_sessions(account) {
         let capabilities = session.presence().as_deref().and_then(Capabilities::of);
@@ -131,7 +136,7 @@ async fn send_of_one(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &
     }
 }
 
-/// Sends a client on another server the last items of an account whose presence it sees.
+/// Sends an account's last items to a remote client that is subscribed to its presence.
 pub(crate) fn send_to_remote(
     engine: &Arc<Engine>,
     cx: &Context,
@@ -163,7 +168,7 @@ pub(crate) fn send_to_remote(
     );
 }
 
-/// Sends the last items of the session's own account and of those whose presence it sees.
+/// Sends a session the last items from its own account and from every account whose presence it can see.
 pub(crate) async fn send_seen(
     engine: &Arc<Engine>,
     cx: &Context,
@@ -198,17 +203,18 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
     let found = match cx.storage().pubsub().last_items(&wanted).await {
         Ok(found) => found,
         Err(error) => {
-            tracing::warn!(target: "pubsub", %error, "could not read the last items for a client");
+            tracing::warn!(target: "pubsub", %error, "failed to load last items");
             return;
         }
     };
+
     let sharing = cx.sharing();
     let mut items = Vec::new();
     for last in found {
         let Some(due) = due(engine, &sharing, last, &client) else {
             continue;
         };
-        // An item of the service does not come from its publisher's address, so no block list would stop it.
+        // Service items are not sent from the publisher's JID, so the usual blocklist check would miss them.
         let is_relayed = due.from.local().is_none();
         match is_relayed.then(|| due.item.publisher.parse::<Jid>()) {
             Some(Ok(publisher)) if has_blocked(cx, client.jid, &publisher).await => {}
@@ -218,8 +224,10 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
     deliver(engine, cx, client.jid, items).await;
 }
 
-/// Sends a client the items that it is due. Its session would be closed if too many waited for it. So a client that
-/// reads slowly gets the rest when it has read the first ones, and nobody else waits for that.
+/// Delivers last items with backpressure.
+///
+/// Overflowing a session's inbox would close it, so a slow client's remaining items are handed to a background task
+/// instead of blocking the caller.
 async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, due: Vec<DueItem>) {
     let session = cx
         .local_sessions(client)
@@ -239,29 +247,29 @@ async fn deliver(engine: &Arc<Engine>, cx: &Context, client: &Jid, due: Vec<DueI
     }
 }
 
-/// A last item that a client is due.
+/// A last item that should be sent to a client.
 struct DueItem {
-    /// Address that sends it.
+    /// The account or service that the notification is sent from.
     from: Jid,
     node: Node,
     item: PubsubItem,
-    /// Whether the payload must still be read.
+    /// Whether the payload still has to be loaded separately.
     has_large_payload: bool,
     cause: Cause,
 }
 
-/// Why a client gets a last item.
+/// The reason a client receives a last item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// Its capabilities ask for a contact's node (XEP-0163 §4.2).
+    /// The client's capabilities express interest in a contact's node (XEP-0163 §4.2).
     Interest,
-    /// Its user subscribed.
+    /// The user subscribed to the node.
     Subscription,
-    /// An owner of the node subscribed its user.
+    /// A node owner subscribed the user.
     Unrequested,
 }
 
-/// Sends a last item through the same barriers as a live notification with this cause.
+/// Sends a last item, subject to the same checks as a live notification with this `cause`.
 pub(crate) async fn send_item(cx: &Context, from: &Jid, node: &Node, item: PubsubItem, cause: Cause, to: &Jid) {
     let cx = match cause {
         Cause::Interest => return cx.send(message(from, node, item).to(to.clone())).await,
@@ -288,11 +296,11 @@ impl DueItem {
             match cx.storage().pubsub().items(&self.node.stored, newest, 1).await {
                 Ok(items) => match items.into_iter().next() {
                     Some(item) => self.item = item,
-                    // It was removed meanwhile, or the node has another configuration.
+                    // The item was removed or the node was reconfigured in the meantime.
                     None => return,
                 },
                 Err(error) => {
-                    tracing::warn!(target: "pubsub", %error, "could not read a last item for a client");
+                    tracing::warn!(target: "pubsub", %error, "failed to load last item");
                     return;
                 }
             }
@@ -301,7 +309,7 @@ impl DueItem {
     }
 }
 
-/// The item, if the client is due it.
+/// Returns the item if the client wants it and is allowed to read it.
 fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client: &Client<'_>) -> Option<DueItem> {
     let bare = client.jid.bare_str();
     let owner: Jid = last.node.owner.parse().ok()?;
@@ -311,6 +319,7 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
         contact: last.contact.as_ref(),
         sharing,
     };
+
     let options = last.options.as_deref().map(SubscriptionOptions::of_stored);
     let has_subscribed = node.subscription == SubscriptionState::Subscribed
         && options.is_some_and(|options| options.delivers)
@@ -320,6 +329,7 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
         && (has_subscribed || is_interested)
         && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
+
     let from = sender(engine, owner.as_str())?;
     let cause = match options {
         // Checked first, because a stranger can pick a node name that every client is interested in.
@@ -336,7 +346,7 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
     })
 }
 
-/// Address that sends the items of an owner's nodes: the account, or the service of the host.
+/// Returns the JID that an owner's notifications come from: the account itself, or the host's service.
 pub(crate) fn sender(engine: &Engine, owner: &str) -> Option<Jid> {
     let owner: Jid = owner.parse().ok()?;
     match owner.local() {

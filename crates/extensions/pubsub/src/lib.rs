@@ -1,23 +1,16 @@
-//! Publish-subscribe (XEP-0060): nodes with items, for accounts and at the service of each host. Everybody who follows a
-//! node is told of new items.
+//! Publish-subscribe: a PubSub service (XEP-0060) for each virtual host, and PEP (XEP-0163) for each account.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | nodes of accounts (XEP-0163) | `pep`, [`Pubsub`] |
-//! | the service of each host | `service`, `pending`, `approval` |
-//! | which server of a cluster changes nodes | `writer` |
-//! | what each request does, one file for each kind | `requests` |
-//! | who may do what | `rights`, `call`, `owner` |
-//! | the shares of strangers | `strangers` |
-//! | notifications, and who gets them | `announce`, `notification` |
-//! | what clients want to be told | `clients` |
-//! | last items for clients that come online | `last_items`, `interest_changes`, `waiting_items` |
-//! | vCards, pictures and bookmarks in older protocols | `legacy` |
-//! | bookmarks for the rooms of groups | `legacy/group_bookmarks` |
-//! | service discovery | `disco` |
-//! | locks and caches | `engine` |
+//! Each request is parsed, authorized and executed in a single transaction, and its result lists the notifications to
+//! send. In this crate, "node" means a PubSub node, and a Hearth process is a "cluster node".
 //!
-//! A request is parsed, checked and carried out in one transaction. Its result names the notifications to send.
+//! - Entry points: `pep` ([`Pubsub`]) for accounts, `service` for hosts, and `disco` for service discovery
+//! - Requests: `requests` has the handlers, `call` and `owner` their context, and `writer` picks the cluster node that
+//!   executes writes
+//! - Access control: `rights`, subscription approval (`pending`, `approval`) and stranger quotas (`strangers`)
+//! - Notifications: `notification` and `announce`, filtered by the interests tracked in `clients`
+//! - Last published items: `last_items`, `interest_changes` and `waiting_items`
+//! - Legacy vCard, avatar and bookmark protocols, and bookmarks for group rooms: `legacy`
+//! - Shared locks and caches: `engine`
 
 mod announce;
 mod approval;

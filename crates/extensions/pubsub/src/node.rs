@@ -1,29 +1,31 @@
-//! A node as requests see it: with its parsed configuration, and the relation of the sender to it.
+//! The in-memory representation of a PubSub node.
 
 use protocol::xep::pubsub::{AccessModel, Affiliation, Limit, NodeConfig, SubscriptionState};
 use storage::{NodeRelation, PubsubNode};
 
 use crate::rights::Entity;
 
-/// A node.
+/// A node with its parsed configuration and one entity's relationship to it.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) stored: PubsubNode,
     pub(crate) config: NodeConfig,
-    /// Affiliation of the sender, or of whoever it was read for.
+    /// Affiliation of the entity that the node was loaded for, usually the sender.
     pub(crate) affiliation: Affiliation,
-    /// State of the same entity's subscription.
+    /// That entity's subscription state.
     pub(crate) subscription: SubscriptionState,
 }
 
 impl Node {
-    /// A node as the entity with this bare JID sees it. If its configuration in the database is damaged, only members
-    /// can read it: the default could show private items to others.
+    /// Builds a node as seen by the bare JID `entity`.
+    ///
+    /// A corrupt configuration falls back to the `whitelist` access model, because the default could expose private
+    /// items.
     pub(crate) fn read(entity: &str, stored: PubsubNode, relation: &NodeRelation) -> Self {
         let base = base_config(&stored.owner);
         let mut config = NodeConfig::of_stored(&stored.config, base.clone()).unwrap_or_else(|| {
             let node = &stored.name;
-            tracing::error!(target: "pubsub", node, "the configuration of a node is damaged; configure it again");
+            tracing::error!(target: "pubsub", node, "PubSub node configuration is corrupt; reconfigure the node");
             NodeConfig {
                 access: AccessModel::Whitelist,
                 max_items: Limit::Max,
@@ -47,7 +49,7 @@ impl Node {
         &self.stored.name
     }
 
-    /// The entity that the node was read for.
+    /// Returns the entity that the node was loaded for.
     pub(crate) fn entity<'a>(&self, bare: &'a str) -> Entity<'a> {
         Entity {
             bare,
@@ -57,7 +59,7 @@ impl Node {
     }
 }
 
-/// Configuration of a new node of this owner. Stored configurations have only what differs from it.
+/// Returns the default node configuration for `owner`. Stored configurations contain only the differences from it.
 pub(crate) fn base_config(owner: &str) -> NodeConfig {
     match owner.contains('@') {
         true => NodeConfig::of_account(),
@@ -65,14 +67,14 @@ pub(crate) fn base_config(owner: &str) -> NodeConfig {
     }
 }
 
-/// A stored affiliation. One that this version does not know gives no rights.
+/// Parses a stored affiliation. Values unknown to this version grant no rights.
 pub(crate) fn affiliation(stored: Option<&str>) -> Affiliation {
     stored.map_or(Affiliation::None, |text| {
         Affiliation::parse(text).unwrap_or(Affiliation::Outcast)
     })
 }
 
-/// A stored state of a subscription.
+/// Parses a stored subscription state, treating unknown values as unsubscribed.
 pub(crate) fn subscription(stored: Option<&str>) -> SubscriptionState {
     stored
         .and_then(SubscriptionState::parse)

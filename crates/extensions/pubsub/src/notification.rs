@@ -1,4 +1,4 @@
-//! Results of a request: its answer, and notifications for those who follow the node.
+//! The outcome of a request: its response and the notifications it triggers.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -14,23 +14,23 @@ use crate::{
     node::{self, Node},
 };
 
-/// Collections above a node whose subscribers get its notifications. A collection that is nested deeper is not found.
+/// Maximum number of ancestor collections whose subscribers are notified. Any further up are ignored.
 const DEPTH_MAX: usize = 8;
 
-/// Result of a request.
+/// The stanzas to send after a successful request.
 #[derive(Default)]
 pub(crate) struct Done {
-    /// Payload of the answer.
+    /// Payload of the IQ result.
     pub(crate) answer: Option<Element>,
-    /// Notifications to send after the answer.
+    /// Notifications to send after the response.
     pub(crate) notifications: Vec<Notification>,
-    /// Messages for single entities, to send after the notifications.
+    /// Individually addressed messages, to send after the notifications.
     pub(crate) messages: Vec<Stanza>,
-    /// Messages that tell the owners of the node about a subscription.
+    /// Subscription notices for the node's owners.
     pub(crate) to_owners: Option<ToOwners>,
 }
 
-/// Messages for the owners of a node. The sender of the request has not chosen these recipients.
+/// Messages for a node's owners, kept separate because the requester did not choose these recipients.
 pub(crate) struct ToOwners {
     /// See [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
     pub(crate) responsible: Jid,
@@ -56,38 +56,37 @@ impl From<Element> for Done {
 }
 
 impl Done {
-    /// Adds notifications.
     pub(crate) fn with(mut self, notifications: impl IntoIterator<Item = Notification>) -> Self {
         self.notifications.extend(notifications);
         self
     }
 }
 
-/// Something has happened to a node.
+/// An event on a node, and its potential recipients.
 pub(crate) struct Notification {
     pub(crate) node: Node,
     pub(crate) event: Event,
     pub(crate) audience: Arc<Audience>,
 }
 
-/// Entities that may follow a node, at the time of a change.
+/// A snapshot of a node's subscribers and affiliations at the time of a change.
 #[derive(Default)]
 pub(crate) struct Audience {
     affiliations: HashMap<String, Affiliation>,
-    /// Subscribers of the node.
+    /// Direct subscribers.
     pub(crate) subscribers: Vec<Subscriber>,
-    /// Subscribers of the collections that contain the node: first the innermost.
+    /// Ancestor collections and their subscribers, innermost first.
     pub(crate) collections: Vec<(String, Vec<Subscriber>)>,
 }
 
-/// A subscriber that gets notifications.
+/// An entity with an active subscription.
 pub(crate) struct Subscriber {
     pub(crate) jid: Jid,
     pub(crate) options: SubscriptionOptions,
 }
 
 impl Audience {
-    /// Reads who may follow the node.
+    /// Loads the node's audience within the current transaction.
     pub(crate) async fn read(change: &mut PubsubChange, node: &Node) -> Result<Arc<Self>, StorageError> {
         let affiliations = change.affiliations(&node.stored).await?;
         let affiliations = affiliations.into_iter().map(|row| {
@@ -99,8 +98,9 @@ impl Audience {
             subscribers: subscribers(change.subscriptions(&node.stored).await?),
             collections: Vec::new(),
         };
+
         let mut parent = change.parent(&node.stored).await?;
-        while let Some(collection) = parent.filter(|_| audience.collections.len() < DEPTH_MAX) {
+        while audience.collections.len() < DEPTH_MAX && let Some(collection) = parent {
             let found = subscribers(change.subscriptions(&collection).await?);
             parent = change.parent(&collection).await?;
             audience.collections.push((collection.name, found));
@@ -108,18 +108,17 @@ impl Audience {
         Ok(Arc::new(audience))
     }
 
-    /// Number of all subscribers.
+    /// Returns the number of subscribers, including those of ancestor collections.
     pub(crate) fn count(&self) -> usize {
         let of_collections = self.collections.iter().map(|(_, subscribers)| subscribers.len());
         self.subscribers.len() + of_collections.sum::<usize>()
     }
 
-    /// Affiliation of an entity with the node.
     pub(crate) fn affiliation(&self, bare: &str) -> Affiliation {
         self.affiliations.get(bare).copied().unwrap_or(Affiliation::None)
     }
 
-    /// Bare JIDs of the node's owners, without the account that has the node.
+    /// Returns the bare JIDs of the node's owners, excluding the implicit owner of a PEP node.
     pub(crate) fn owners(&self) -> impl Iterator<Item = &str> {
         let owners = self
             .affiliations

@@ -1,4 +1,4 @@
-//! Places that have nodes: accounts, and the services of hosts.
+//! The entities that nodes belong to: accounts (PEP) and per-host services.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use storage::{HostId, NodeOwner, NodeOwnerId, StorageError};
 
 use crate::{node::Node, rights::Roster};
 
-/// An account or a service that has nodes.
+/// The account or service that a set of nodes belongs to.
 #[derive(Clone)]
 pub(crate) struct Owner {
-    /// Bare JID of the account, or domain of the service.
+    /// The account's bare JID or the service's domain.
     pub(crate) jid: Jid,
-    /// The same for the database.
+    /// The owner's key in the database.
     pub(crate) stored: NodeOwner,
-    /// The account; `None` for a service.
+    /// `None` for a service.
     pub(crate) account: Option<Arc<Account>>,
 }
 
@@ -46,8 +46,8 @@ impl Owner {
         self.account.is_none()
     }
 
-    /// Address whose limits apply to messages for recipients that the owners of a node have chosen. That is the node's
-    /// creator, or the service if the creator is not an account.
+    /// Returns the JID whose limits are charged for messages to recipients that the node's owners chose. This is the
+    /// node's creator, or the service if the creator is not an account.
     pub(crate) fn responsible_for(&self, node: &Node) -> Jid {
         let creator = node.stored.creator.parse::<Jid>().ok();
         creator
@@ -56,10 +56,10 @@ impl Owner {
     }
 }
 
-/// The creator of a service's node, if the contacts of that account decide who may read it.
+/// Looks up the account that created a service node, if the node's access model depends on that account's roster.
 ///
 /// # Errors
-/// If the database does not answer.
+/// Fails if the database is unavailable.
 pub(crate) async fn creator(cx: &Context, node: &Node) -> Result<Option<Arc<Account>>, StorageError> {
     match (node.config.access, node.stored.creator.parse::<Jid>()) {
         (AccessModel::Presence | AccessModel::Roster, Ok(creator)) => cx.find_account(&creator).await,
@@ -67,19 +67,19 @@ pub(crate) async fn creator(cx: &Context, node: &Node) -> Result<Option<Arc<Acco
     }
 }
 
-/// The account whose contacts count for the access models `presence` and `roster`: that which has the node, or has
-/// created it at a service.
+/// The account whose roster governs the `presence` and `roster` access models: a PEP node's account, or a service
+/// node's creator.
 #[derive(Clone)]
 pub(crate) struct RosterOwner(Option<Arc<Account>>);
 
-/// No account, and so no contacts.
+/// Stands in when no account's roster applies.
 pub(crate) static NOBODY: RosterOwner = RosterOwner(None);
 
 impl RosterOwner {
-    /// The account, whose contacts are loaded.
+    /// Wraps `account`, making sure that its roster is loaded.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub(crate) async fn of(cx: &Context, account: Option<Arc<Account>>) -> Result<Self, StorageError> {
         if let Some(account) = &account {
             account.profile(cx.storage()).await?;
@@ -87,20 +87,20 @@ impl RosterOwner {
         Ok(Self(account))
     }
 
-    /// This account, if its contacts count for a node with this creator.
+    /// Returns this roster if it governs a node created by `creator`, or an empty one otherwise.
     pub(crate) fn of_node(&self, owner: &Owner, creator: &str) -> &Self {
-        // The node may have been created anew after its creator was looked up.
+        // The node may have been recreated since its creator was looked up.
         match !owner.is_service() || self.is(creator) {
             true => self,
             false => &NOBODY,
         }
     }
 
-    /// The contacts that count for a node which a request has changed. At a service that may be another node than the
-    /// request names, or one that had another access model before.
+    /// Returns the roster that governs a node modified by a request, loading it if necessary. On a service, the node
+    /// may not be the one that the request named, or its access model may have just changed.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub(crate) async fn of_changed(&self, cx: &Context, owner: &Owner, node: &Node) -> Result<Self, StorageError> {
         match !owner.is_service() || self.is(&node.stored.creator) {
             true => Ok(self.clone()),
@@ -108,12 +108,12 @@ impl RosterOwner {
         }
     }
 
-    /// Whether the account has this bare JID.
+    /// Returns whether `bare` is this account's JID.
     pub(crate) fn is(&self, bare: &str) -> bool {
         self.0.as_ref().is_some_and(|account| account.jid.as_str() == bare)
     }
 
-    /// Whether the account has blocked this address.
+    /// Returns whether `jid` is on the account's blocklist.
     pub(crate) fn has_blocked(&self, jid: &Jid) -> bool {
         let profile = self.0.as_ref().and_then(|account| account.loaded());
         profile.is_some_and(|profile| profile.blocked().matches(jid))

@@ -1,4 +1,4 @@
-//! XEP-0060 §8.7: a command that shows owners the subscriptions which wait for their approval.
+//! The ad-hoc command that lets node owners retrieve pending subscription requests (XEP-0060 §8.7).
 
 use protocol::{
     Condition, Element, Jid, Stanza, StanzaError, ns,
@@ -12,12 +12,12 @@ use protocol::{
 
 use crate::{approval, call::Call, random_id, rights};
 
-/// Node of the command.
+/// The command's disco node.
 pub(crate) const NODE: &str = "http://jabber.org/protocol/pubsub#get-pending";
-const NAME: &str = "Show subscriptions that wait for approval";
+const NAME: &str = "Show pending subscriptions";
 const FIELD: &str = "pubsub#node";
 
-/// Runs the command. Returns the answer, and an approval request for each subscription that waits.
+/// Executes the command. Returns the response and an approval request for each pending subscription.
 pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, Vec<Stanza>), StanzaError> {
     if command.node != NODE {
         return Err(Condition::ItemNotFound.into());
@@ -48,7 +48,7 @@ pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, 
     }
 }
 
-/// The sender's nodes with subscriptions that wait.
+/// Builds a form listing the sender's nodes that have pending subscriptions.
 async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
     let (owner, pending) = (Affiliation::Owner.as_str(), SubscriptionState::Pending.as_str());
     let pubsub = call.cx.storage().pubsub();
@@ -75,7 +75,7 @@ async fn approval_requests(call: &Call<'_>, name: &str) -> Result<Vec<Stanza>, S
     Ok(subscribers.map(request).collect())
 }
 
-/// Service discovery of the command (XEP-0050 §2).
+/// Handles service discovery for the command (XEP-0050 §2).
 pub(crate) fn discover(call: &Call<'_>, payload: &Element) -> Element {
     let node = payload.get("node").map(str::to_owned);
     if payload.ns == ns::DISCO_ITEMS {

@@ -1,5 +1,7 @@
-//! XEP-0163: every account has nodes. Its contacts are told of new items without subscriptions, if their clients are
-//! interested.
+//! Personal Eventing Protocol (XEP-0163).
+//!
+//! Every account has its own nodes. Contacts whose clients advertise interest are notified of new items without
+//! subscribing explicitly.
 
 use std::{
     sync::{Arc, Once},
@@ -34,22 +36,22 @@ use crate::{
     writer,
 };
 
-/// Cost of informing one account against the sender's rate limit, in bytes.
+/// Bytes charged against the sender's rate limit for each account notified.
 const RECIPIENT_COST: usize = 16;
 
-/// Time after which a login goes on, although the account's nodes are not prepared.
+/// How long a login waits for the account's nodes to be prepared before proceeding anyway.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Nodes of all accounts, and the services of all hosts.
+/// The router feature that provides PEP for every account and a PubSub service for every host.
 pub struct Pubsub {
     engine: Arc<Engine>,
     services: Mutex<Services>,
-    /// Connects this server with the others, once.
+    /// Guards the one-time registration of the cluster RPC and resync handlers.
     connecting: Once,
 }
 
 impl Pubsub {
-    /// `settings` reads the current settings.
+    /// Creates the feature. `settings` is called whenever the current settings are needed.
     #[must_use]
     pub fn new(settings: impl Fn() -> Settings + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
@@ -59,33 +61,35 @@ impl Pubsub {
         })
     }
 
-    /// Handles a request about the nodes of an account.
+    /// Handles a request to an account's PEP nodes.
     async fn handle(&self, request: &Request) -> Answer {
         let mut parsed = NodeRequest::parse(&request.payload, request.is_set())?;
         let account = request.account.as_ref().ok_or_else(no_node)?;
         let actor = actor(request);
         if account.is_anonymous {
             return Err(match actor.is_owner {
-                true => StanzaError::with_text(Condition::NotAllowed, "guests have no account to store data in"),
+                true => StanzaError::with_text(Condition::NotAllowed, "guests cannot store data"),
                 false => no_node(),
             });
         }
+
         let is_completed = request.is_own() && self.follow_old_bookmarks(request, account, &mut parsed).await?;
         if request.is_set() {
-            // Another server would get the request as the client has sent it.
+            // A rewritten request must be handled locally, because a peer would receive the original stanza.
             if !is_completed && delegate(request, account).await? {
                 return Ok(None);
             }
             self.lock(request, account).await;
         }
+
         let owner = Owner::account(account);
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
         let done = legacy::handle(&self.engine, &call, parsed, request.is_set()).await?;
         Ok(self.finish(request, &call, done).await)
     }
 
-    /// Notes that a client reads the old node of bookmarks, or completes the list that it publishes there. Returns
-    /// whether that has changed the request.
+    /// Records a read of the legacy bookmarks node, or reconciles a list being published to it. Returns whether the
+    /// request was modified.
     async fn follow_old_bookmarks(
         &self,
         request: &Request,
@@ -106,7 +110,7 @@ impl Pubsub {
         Ok(false)
     }
 
-    /// Sends the notifications of a request, and returns its answer.
+    /// Sends a request's notifications and returns its response payload.
     async fn finish(&self, request: &Request, call: &Call<'_>, done: Done) -> Option<Element> {
         let announced = self.engine.announce(call, &done.notifications).await;
         if let Some(sender) = &request.sender {
@@ -120,7 +124,7 @@ impl Pubsub {
         }
         let requester = &call.actor.jid;
         for message in done.messages {
-            // The requester gets the answer first. For anybody else, rules and hooks apply.
+            // Messages for the requester must follow the response. All others go through rules and hooks.
             if message.to.as_ref().map(Jid::bare_str) == Some(requester.bare_str()) {
                 request.send(message);
             } else {
@@ -131,32 +135,34 @@ impl Pubsub {
     }
 }
 
-/// Data that clients also read and write by older protocols.
+/// Entry points for the legacy vCard and bookmark protocols.
 impl Pubsub {
-    /// Lets other changes of the account's nodes wait until this request is answered. A request must not do it twice.
+    /// Blocks other writes to the account's nodes until the response to `request` has been sent. Must be called at most
+    /// once per request.
     pub async fn lock(&self, request: &Request, account: &Arc<Account>) {
         request.keep(self.engine.lock(&Owner::account(account)).await);
     }
 
-    /// Makes the account's nodes equal to a vCard (XEP-0054) that is about to be stored. The request has the lock.
+    /// Updates the account's nodes to match a vCard (XEP-0054) that is about to be stored. The request must hold the
+    /// lock.
     ///
     /// # Errors
-    /// If the database does not answer, or the nodes would be too large.
+    /// Fails if the database is unavailable or the nodes would exceed a size limit.
     pub async fn set_card(&self, request: &Request, account: &Arc<Account>, card: &Element) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
         let actor = legacy::itself(account);
         let mut call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        // VCards have a limit of their own.
+        // vCards have their own size limit.
         call.settings.item_bytes = usize::MAX;
         let done = legacy::set_card(&self.engine, &call, card, true).await?;
         self.finish(request, &call, done).await;
         Ok(())
     }
 
-    /// Notes that the sender of a request is about to read its bookmarks as one list (XEP-0048).
+    /// Records that the sender is about to read its bookmarks as a single list (XEP-0048).
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn note_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
         match &request.sender {
             Some(session) => self.engine.group_bookmarks.note_read(&request.cx, session).await,
@@ -164,10 +170,10 @@ impl Pubsub {
         }
     }
 
-    /// The list of bookmarks (XEP-0048) that a client writes, with the changes by groups since the client has read it.
+    /// Merges a client's bookmark list (XEP-0048) with any group room changes made since the client read it.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn complete_bookmarks(
         &self,
         request: &Request,
@@ -182,10 +188,10 @@ impl Pubsub {
         group_bookmarks::complete(&self.engine, &call, session, list).await
     }
 
-    /// Makes the account's nodes equal to bookmarks in private XML (XEP-0049). The request has the lock.
+    /// Updates the account's nodes to match bookmarks in private XML (XEP-0049). The request must hold the lock.
     ///
     /// # Errors
-    /// If the database does not answer, or the nodes would be too large.
+    /// Fails if the database is unavailable or the nodes would exceed a size limit.
     pub async fn set_bookmarks(
         &self,
         request: &Request,
@@ -200,11 +206,11 @@ impl Pubsub {
         Ok(())
     }
 
-    /// The parts of the account's vCard (XEP-0054) that the sender of a request may see; `None` if there are none. The vCard
-    /// is a copy of nodes, so their access models hold for it (XEP-0398 §7).
+    /// Returns the parts of the account's vCard (XEP-0054) that the sender may see, if any. The vCard mirrors PEP
+    /// nodes, so their access models apply (XEP-0398 §7).
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn visible_card(
         &self,
         request: &Request,
@@ -216,10 +222,10 @@ impl Pubsub {
         legacy::visible_card(&call, card).await
     }
 
-    /// Whether somebody who is no guest may see the names and addresses in the account's vCard.
+    /// Returns whether `reader`, who must not be a guest, may see the names and contact details in the account's vCard.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn shows_names(&self, cx: &Context, reader: &Jid, account: &Arc<Account>) -> Result<bool, StanzaError> {
         let owner = Owner::account(account);
         let actor = Actor {
@@ -233,12 +239,16 @@ impl Pubsub {
     }
 }
 
-/// Has another server make a change of the account's client, if that is its task. Returns false if this server has to
-/// make it.
+/// Forwards a client's write to its own account if a peer is the account's writer. Returns `false` if the write must be
+/// handled locally.
 async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaError> {
-    let Some(sender) = request.sender.as_ref().filter(|_| request.to == To::OwnAccount) else {
+    if request.to != To::OwnAccount {
+        return Ok(false);
+    }
+    let Some(sender) = &request.sender else {
         return Ok(false);
     };
+
     let stanza = request.stanza.clone().to(account.jid.clone());
     let change = ServiceRequest {
         stanza: &stanza,
@@ -254,8 +264,10 @@ async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaEr
     Ok(true)
 }
 
-/// Makes a change that a client of the account has sent to another server, and answers it. Returns the cost for the
-/// client. The change does not begin after `deadline`.
+/// Executes a write forwarded by a peer and responds to the client. Returns the cost to charge against the client's
+/// rate limit.
+///
+/// The write is never started after `deadline`.
 pub(crate) async fn change_for_client(
     engine: &Arc<Engine>,
     cx: &Context,
@@ -269,6 +281,7 @@ pub(crate) async fn change_for_client(
     let account = account
         .map_err(|error| storage_error(cx, &error))?
         .ok_or_else(no_node)?;
+
     let owner = Owner::account(&account);
     let _lock = engine.lock_before(&owner, Some(deadline)).await?;
     let actor = Actor {
@@ -277,6 +290,7 @@ pub(crate) async fn change_for_client(
     };
     let call = engine.call(cx, &owner, actor, None).await?;
     let done = legacy::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
+
     cx.send(stanza.result(done.answer.as_ref())).await;
     let announced = engine.announce(&call, &done.notifications).await;
     if let Some(to_owners) = done.to_owners {
@@ -291,7 +305,7 @@ pub(crate) async fn change_for_client(
     Ok(announced.recipients * RECIPIENT_COST)
 }
 
-/// The sender of a request. One that the server makes for an account comes from its bare JID.
+/// Identifies the sender of a request. Requests that the server makes on an account's behalf come from its bare JID.
 fn actor(request: &Request) -> Actor {
     let from = request.from();
     let is_own_server =
@@ -372,7 +386,7 @@ impl Feature for Pubsub {
             Err(error) => Err(error),
         };
         match answer {
-            // A hidden node looks like one that does not exist, and another feature may have that.
+            // Treat a hidden node as nonexistent, which lets another feature claim the name.
             Err(error) if error.condition != Condition::InternalServerError => None,
             answer => Some(answer.map(Some)),
         }
@@ -382,8 +396,8 @@ impl Feature for Pubsub {
         &[(Side::Sending, Phase::Guard), (Side::Sending, Phase::Change)]
     }
 
-    /// Takes the answers to `approval::request`, which go from an account to itself, and adds the user's picture to
-    /// presence.
+    /// Intercepts replies to `approval::request`, which an account sends to itself, and adds the avatar hash to
+    /// outgoing presence.
     fn filter(&self, _side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         let Some(account) = flow.sender.map(|sender| &sender.account.jid) else {
             return FilterResult::Continue;
@@ -394,8 +408,12 @@ impl Feature for Pubsub {
             }
             return FilterResult::Continue;
         }
+
         let is_to_itself = flow.stanza.to.as_ref().is_none_or(|to| to == account);
-        let Some(approval) = approval::answer(&flow.stanza).filter(|_| is_to_itself) else {
+        if !is_to_itself {
+            return FilterResult::Continue;
+        }
+        let Some(approval) = approval::answer(&flow.stanza) else {
             return FilterResult::Continue;
         };
         let request = Stanza::iq(IqType::Set).from(account.clone()).to(account.clone());
@@ -413,7 +431,7 @@ impl Feature for Pubsub {
             prepared
         });
         if !matches!(prepared.await, Ok(Ok(()))) {
-            tracing::warn!(target: "pubsub", "could not prepare the nodes of an account; the next login tries again");
+            tracing::warn!(target: "pubsub", "failed to prepare PEP nodes; retrying at the next login");
         }
     }
 
@@ -439,14 +457,14 @@ impl Feature for Pubsub {
     }
 
     fn remote_presence(&self, cx: &Context, account: &Arc<Account>, presence: &Stanza) {
-        // A gateway has no resource.
+        // This may be a bare JID, since gateways have no resource.
         let Some(client) = &presence.from else { return };
         let (clients, bare) = (&self.engine.remote_clients, client.bare_str());
         let is_watcher = account.may_be_seen_by(bare);
         match (presence.kind, Capabilities::of(presence)) {
             (Kind::Presence(PresenceType::Available), Some(capabilities)) if is_watcher || account.sees(bare) => {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
-                // A request would tell others, such as everybody in a room, that the account has a session.
+                // Querying anyone else, such as room occupants, would reveal that the account is online.
                 if is_new && is_watcher {
                     last_items::send_to_remote(&self.engine, cx, &account.jid, client, capabilities);
                 }

@@ -1,29 +1,29 @@
-//! Rights: what an entity may do with a node (XEP-0060 §4.1, §4.5).
+//! Node access control (XEP-0060 §4.1, §4.5).
 
 use protocol::{
     Condition, StanzaError,
     xep::pubsub::{AccessModel, Affiliation, NodeConfig, Problem, PublishModel, SubscriptionState},
 };
 
-/// Contacts of the account to which a node belongs.
+/// The roster of the account that a node belongs to.
 pub(crate) trait Roster {
-    /// Whether an entity sees the account's presence.
+    /// Returns whether `bare` may see the account's presence.
     fn is_seen_by(&self, bare: &str) -> bool;
 
-    /// Whether an entity is a contact in one of these groups.
+    /// Returns whether `bare` is a contact in any of `groups`.
     fn has_in_groups(&self, bare: &str, groups: &[String]) -> bool;
 }
 
-/// Action on a node.
+/// An operation on a node that requires authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Subscribe.
+    /// Subscribe, or request a subscription.
     Subscribe,
     /// Read items.
     Read,
-    /// Publish items, and remove own ones.
+    /// Publish items and retract one's own.
     Publish,
-    /// Everything else: configure, purge and delete the node, remove items of others, decide who may do what.
+    /// Everything else: configure, purge or delete the node, retract others' items, and manage access.
     Manage,
 }
 
@@ -31,12 +31,12 @@ pub(crate) enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Right {
     Yes,
-    /// The access model or the publish model decides.
+    /// Depends on the node's access model or publish model.
     ByModel,
     No,
 }
 
-/// Rights of each affiliation: to subscribe, read, publish and manage.
+/// Rights per affiliation, in the order subscribe, read, publish, manage.
 const TABLE: [(Affiliation, [Right; 4]); 6] = {
     use Right::{ByModel, No, Yes};
     [
@@ -49,7 +49,7 @@ const TABLE: [(Affiliation, [Right; 4]); 6] = {
     ]
 };
 
-/// An entity, and its relation to a node.
+/// An entity and its relationship to a node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entity<'a> {
     /// Bare JID.
@@ -59,10 +59,10 @@ pub(crate) struct Entity<'a> {
 }
 
 impl Entity<'_> {
-    /// Whether the entity may do this with a node of this configuration.
+    /// Checks that the entity may perform `action` on a node with this configuration.
     ///
     /// # Errors
-    /// The error that the XEP names for the reason.
+    /// Returns the error that XEP-0060 specifies for the denial.
     pub(crate) fn check(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
         let row = TABLE.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
         match row.map_or(Right::No, |(_, rights)| rights[action as usize]) {
@@ -96,7 +96,7 @@ impl Entity<'_> {
                 roster.is_seen_by(self.bare) && roster.has_in_groups(self.bare, &config.roster_groups),
                 Problem::NotInRosterGroup,
             ),
-            // Everybody may ask for a subscription.
+            // Anyone may request a subscription.
             AccessModel::Authorize => (
                 action == Action::Subscribe || self.subscription == SubscriptionState::Subscribed,
                 Problem::NotSubscribed,
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::owner::NOBODY;
 
-    /// The outcome of an action: `yes`, or the name of the most specific error.
+    /// Returns `yes` if the action is allowed, or else the name of the most specific error condition.
     fn outcome(entity: Entity<'_>, action: Action, config: &NodeConfig) -> String {
         match entity.check(action, config, &NOBODY) {
             Ok(()) => "yes".to_owned(),
@@ -190,7 +190,7 @@ mod tests {
                 "presence-subscription-required",
                 "presence-subscription-required",
             ),
-            // Whoever no longer sees the presence must not read on with an old subscription.
+            // An existing subscription must not grant access once the presence subscription is gone.
             (
                 Presence,
                 subscribed,

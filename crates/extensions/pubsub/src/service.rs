@@ -1,4 +1,4 @@
-//! The publish-subscribe service of a host, at a domain of its own.
+//! The per-host PubSub service, which runs on its own subdomain.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,12 +22,13 @@ use crate::{
     pending, requests, writer,
 };
 
-/// Cost of informing one subscriber against the sender's rate limit, in bytes.
+/// Bytes charged against the sender's rate limit for each subscriber notified.
 const RECIPIENT_COST: usize = 64;
-/// A large notification costs this part of its bytes instead. Otherwise a few requests could send gigabytes to others.
+/// Large notifications are instead charged their size divided by this value. Otherwise a few requests could fan out
+/// into gigabytes.
 const BYTES_COST_DIVISOR: usize = 16;
 
-/// The service of one host.
+/// The PubSub service for one virtual host.
 pub(crate) struct HostService {
     engine: Arc<Engine>,
     domain: Jid,
@@ -35,23 +36,23 @@ pub(crate) struct HostService {
     id: HostId,
 }
 
-/// A stanza for the service.
+/// A stanza addressed to the service.
 pub(crate) struct ServiceRequest<'a> {
     pub(crate) stanza: &'a Stanza,
-    /// Whether the sender is an anonymous client of this server.
+    /// Whether the sender is a local anonymous client.
     pub(crate) is_guest: bool,
-    /// A change does not begin after this time; none: no limit.
+    /// Deadline for starting a write, if any.
     pub(crate) begins_before: Option<Instant>,
 }
 
-/// The services of this server by their domains, each with its host.
+/// Registered services and their hosts, keyed by service domain.
 pub(crate) type Services = BTreeMap<String, (HostId, Registration)>;
 
-/// Creates the services of new hosts, and removes those that are switched off or whose host is gone.
+/// Registers services for new hosts, and unregisters those that are disabled or whose host was deleted.
 pub(crate) fn register(engine: &Arc<Engine>, cx: &Context, services: &mut Services) {
     let wanted = HostService::all(engine, cx).map(|service| (service.domain.to_string(), service));
     let wanted: BTreeMap<String, HostService> = wanted.collect();
-    // A host that was deleted and created again is another one.
+    // Compare IDs, because a host that was deleted and recreated needs a new service.
     services.retain(|key, (host, _)| wanted.get(key).is_some_and(|service| service.id == *host));
     for (key, service) in wanted {
         if services.contains_key(&key) {
@@ -62,7 +63,7 @@ pub(crate) fn register(engine: &Arc<Engine>, cx: &Context, services: &mut Servic
             Ok(registration) => {
                 services.insert(key, (id, registration));
             }
-            Err(error) => tracing::warn!(target: "pubsub", %error, "the service was not started"),
+            Err(error) => tracing::warn!(target: "pubsub", %error, "failed to start PubSub service"),
         }
     }
 }
@@ -99,7 +100,7 @@ impl Service for HostService {
 }
 
 impl ServiceRequest<'_> {
-    /// Whether it may change nodes.
+    /// Returns whether the request may modify nodes.
     fn is_change(&self) -> bool {
         match self.stanza.kind {
             Kind::Iq(kind) => kind == IqType::Set,
@@ -110,7 +111,7 @@ impl ServiceRequest<'_> {
 }
 
 impl HostService {
-    /// The services of all hosts.
+    /// Returns a service for each host.
     fn all(engine: &Arc<Engine>, cx: &Context) -> impl Iterator<Item = Self> {
         let hosts = cx.hosts().list().into_iter();
         hosts.filter_map(move |host| {
@@ -123,12 +124,12 @@ impl HostService {
         })
     }
 
-    /// The service of this domain.
+    /// Returns the service at `domain`, if any.
     pub(crate) fn find(engine: &Arc<Engine>, cx: &Context, domain: &Jid) -> Option<Self> {
         Self::all(engine, cx).find(|service| service.domain == *domain)
     }
 
-    /// Handles a stanza on this server. Returns the cost for its sender.
+    /// Handles a stanza locally. Returns the cost to charge against the sender's rate limit.
     pub(crate) async fn handle(&self, cx: &Context, request: &ServiceRequest<'_>) -> Result<usize, StanzaError> {
         let cx = &cx.on_behalf_of(request.stanza.from.as_ref().ok_or(Condition::BadRequest)?);
         match request.stanza.kind {
@@ -147,6 +148,7 @@ impl HostService {
         if stanza.to.as_ref() != Some(&self.domain) {
             return Err(Condition::ItemNotFound.into());
         }
+
         let is_set = stanza.kind == Kind::Iq(IqType::Set);
         let owner = Owner::service(self.domain.clone(), &self.host, self.id);
         let answer = match (payload.name.as_str(), payload.ns.as_str(), is_set) {
@@ -180,14 +182,14 @@ impl HostService {
         Ok(0)
     }
 
-    /// Push notifications (XEP-0357) come from the host, too. Any user can choose their node, and must not publish there
-    /// with the rights of the host.
+    /// Detects push notifications (XEP-0357), which come from the host JID just like administrative requests. Users
+    /// choose the target node themselves, so these must not be published with the host's privileges.
     fn is_push_notification(&self, stanza: &Stanza, request: &NodeRequest) -> bool {
         let is_from_host = stanza.from.as_ref().is_some_and(|from| from.as_str() == self.host);
         is_from_host && matches!(request, NodeRequest::Publish { .. })
     }
 
-    /// Handles a request about nodes. The answer is sent before the notifications.
+    /// Executes a PubSub request, sending the response before any notifications.
     async fn handle_nodes(
         &self,
         cx: &Context,
@@ -207,6 +209,7 @@ impl HostService {
             messages,
             to_owners,
         } = requests::handle(&call, parsed).await?;
+
         respond(cx, request.stanza, answer.as_ref()).await;
         let announced = self.engine.announce(&call, &notifications).await;
         if let Some(to_owners) = to_owners {
@@ -219,7 +222,7 @@ impl HostService {
         Ok(cost.max(announced.bytes / BYTES_COST_DIVISOR))
     }
 
-    /// XEP-0060 §8.6: an owner has decided about a subscription.
+    /// Applies an owner's decision on a pending subscription (XEP-0060 §8.6).
     async fn approve(
         &self,
         cx: &Context,
@@ -245,7 +248,7 @@ impl HostService {
         }
     }
 
-    /// Prepares a request about the node with this name.
+    /// Builds the context for a request that targets `node`.
     async fn call<'a>(
         &self,
         cx: &'a Context,
@@ -258,7 +261,7 @@ impl HostService {
         let actor = Actor {
             is_account: !is_guest && from.local().is_some() && cx.hosts().contains(from.domain()),
             is_guest,
-            // The host itself: an administrator's request.
+            // Administrative requests come from the host JID.
             is_owner: from.as_str() == self.host,
             jid: from,
         };
@@ -266,7 +269,7 @@ impl HostService {
         self.engine.call(cx, owner, actor, creator).await
     }
 
-    /// The creator of a node, if the contacts of that account decide who may read it.
+    /// Looks up the account that created a node, if the node's access model depends on that account's roster.
     async fn creator(
         &self,
         cx: &Context,

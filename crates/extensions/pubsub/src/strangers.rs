@@ -1,5 +1,7 @@
-//! The shares of strangers: senders without an affiliation who are no contacts. Anybody can subscribe to an open node, and
-//! to some anybody can publish. That must leave room for the owner, for contacts, and for other strangers.
+//! Quotas for strangers: senders who are neither affiliated with a node nor contacts of its owner.
+//!
+//! Anyone can subscribe to an open node, and some nodes let anyone publish. These quotas keep one origin from crowding
+//! out the owner, contacts and other strangers.
 
 use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{
@@ -12,11 +14,13 @@ use tokio::time::Instant;
 
 use crate::{call::Call, node::Node};
 
-/// Number of subscriptions to a node of an account at which strangers get no more, and that of one origin.
+/// Stranger subscription limits for a PEP node: the total at which strangers are turned away, and the maximum per
+/// origin.
 const ACCOUNT_SUBSCRIPTIONS_MAX: [usize; 2] = [1_000, 100];
-/// The same for a node of a service, as divisors of its maximum.
+/// The corresponding limits for a service node, as divisors of `max_subscriptions`.
 const SERVICE_SUBSCRIPTION_PARTS: [usize; 2] = [2, 10];
-/// One remote domain gets this part of the bytes and of the items, and the same part is kept for the creator.
+/// Divisor that gives one remote domain's portion of the byte and item limits. The same portion is reserved for the
+/// creator.
 const ITEM_PART: usize = 4;
 
 const DAY_SECS: u32 = 24 * 60 * 60;
@@ -26,22 +30,22 @@ const NOTIFICATION_BYTES: Rate = Rate::per_second(1 << 20, 16 << 20);
 
 pub(crate) const ACCOUNT_SUBSCRIPTIONS: Limit = Limit {
     name: "pubsub_account_subscriptions",
-    subject: "Subscriptions to a node of an account (PEP)",
+    subject: "Subscriptions to an account's PEP node",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Property("pubsub.max_subscriptions")),
+        ("PubSub node", Bound::Property("pubsub.max_subscriptions")),
         ("all strangers", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[0])),
         ("one remote domain", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[1])),
     ],
-    excess: "The subscription is refused.",
+    excess: "The subscription is rejected.",
 };
 
 pub(crate) const SERVICE_SUBSCRIPTIONS: Limit = Limit {
     name: "pubsub_service_subscriptions",
-    subject: "Subscriptions to a node of the pubsub service",
+    subject: "Subscriptions to a node on the PubSub service",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Property("pubsub.max_subscriptions")),
+        ("PubSub node", Bound::Property("pubsub.max_subscriptions")),
         (
             "all remote strangers",
             Bound::PartOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_PARTS[0]),
@@ -51,43 +55,44 @@ pub(crate) const SERVICE_SUBSCRIPTIONS: Limit = Limit {
             Bound::PartOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_PARTS[1]),
         ),
     ],
-    excess: "The subscription is refused.",
+    excess: "The subscription is rejected.",
 };
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "pubsub_requests",
-    subject: "Messages to the owners of a node about subscriptions of strangers",
+    subject: "Messages to a PubSub node's owners about subscriptions from strangers",
     unit: Unit::Count,
     bounds: &[
-        ("all nodes of an account", Bound::Rate(REQUESTS_TO_ACCOUNT)),
+        ("all of an account's PEP nodes", Bound::Rate(REQUESTS_TO_ACCOUNT)),
         (
-            "one stranger or remote domain at one node",
+            "one stranger or remote domain per PubSub node",
             Bound::Rate(REQUESTS_OF_ORIGIN),
         ),
     ],
-    excess: "No message is sent. An account refuses a subscription that needs approval; the service lists it for the owners.",
+    excess: "No message is sent. A subscription that needs approval is rejected on a PEP node, and listed as pending \
+         on the service.",
 };
 
 pub(crate) const ITEM_BYTES: Limit = Limit {
     name: "pubsub_bytes",
-    subject: "Items in the nodes of one creator",
+    subject: "Items across all PubSub nodes with the same creator",
     unit: Unit::Bytes,
     bounds: &[
         ("creator", Bound::Property("pubsub.max_bytes")),
         ("one remote domain", Bound::PartOf("pubsub.max_bytes", ITEM_PART)),
     ],
-    excess: "The item is refused. No stranger can use the last quarter.",
+    excess: "The item is rejected. Strangers cannot use the last quarter.",
 };
 
 pub(crate) const NOTIFICATIONS: Limit = Limit {
     name: "pubsub_notifications",
-    subject: "Notifications of items that remote strangers publish",
+    subject: "Notifications for items published by remote strangers",
     unit: Unit::Bytes,
     bounds: &[("remote domain", Bound::Rate(NOTIFICATION_BYTES))],
-    excess: "The item is refused.",
+    excess: "The item is rejected.",
 };
 
-/// Rates of strangers on this server.
+/// Stranger rate limiters, local to this cluster node.
 pub(crate) struct Rates {
     requests: KeyedRate<String>,
     notifications: KeyedRate<String>,
@@ -103,7 +108,7 @@ impl Default for Rates {
 }
 
 impl Call<'_> {
-    /// How the sender stands to a node. An affiliation makes a contact.
+    /// Returns the sender's trust level for `node`. Affiliated senders count as contacts.
     fn trust(&self, node: &Node) -> Trust {
         match &self.owner.account {
             _ if self.actor.is_owner || node.affiliation != Affiliation::None => Trust::Contact,
@@ -116,7 +121,7 @@ impl Call<'_> {
         self.cx.trust_policy().origin(&self.actor.jid)
     }
 
-    /// Checks whether a stranger may add a subscription to the `count` that a node has.
+    /// Checks the stranger quotas before adding a subscription to a node that already has `count`.
     pub(crate) async fn check_subscription_share(
         &self,
         change: &mut PubsubChange,
@@ -130,9 +135,10 @@ impl Call<'_> {
                 let [all, one] = ACCOUNT_SUBSCRIPTIONS_MAX;
                 (&ACCOUNT_SUBSCRIPTIONS, [all.min(parts[0]), one])
             }
-            // The service is there for the users of this server.
+            // Local users are exempt on the service, since it exists for them.
             _ => return Ok(()),
         };
+
         let is_over_share =
             self.stored(change.count_subscriptions_from(&node.stored, self.origin()).await)? >= one as u64;
         if is_over_share {
@@ -144,7 +150,7 @@ impl Call<'_> {
         Err(Problem::TooManySubscriptions.into())
     }
 
-    /// Charges a message to the owners of a node. Returns whether it may be sent.
+    /// Charges the sender for a message to the node's owners. Returns whether it may be sent.
     pub(crate) fn charge_request(&self, node: &Node) -> bool {
         if !self.trust(node).is_stranger() {
             return true;
@@ -158,11 +164,12 @@ impl Call<'_> {
             self.cx.note_excess(&self.actor.jid, &REQUESTS);
             return false;
         }
-        // These messages come from the account itself, so no other quota for strangers counts them.
+        // On a PEP node these messages come from the account itself, so no other stranger quota covers them.
         self.owner.is_service() || spend(self.owner.jid.as_str(), REQUESTS_TO_ACCOUNT)
     }
 
-    /// Checks the share of a stranger who has published. The nodes of this node's creator have `used` bytes now.
+    /// Checks a stranger's storage quota after a publish. `used` is the new total size, in bytes, of all the creator's
+    /// nodes.
     pub(crate) async fn check_item_share(
         &self,
         change: &mut PubsubChange,
@@ -179,12 +186,12 @@ impl Call<'_> {
             return Ok(());
         }
         ITEM_BYTES.count_refusal();
-        let text = "the space for items of strangers is full; remove old items, or ask the owner for an affiliation";
+        let text = "the storage quota for strangers is full; remove old items or ask the owner for an affiliation";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
-    /// Makes room in a node that has `count` items and keeps `most`. A remote domain with more than its part loses its own
-    /// oldest items, so that it does not push out all others. Returns their ids.
+    /// Makes room in an overfull node by evicting the sending domain's oldest items beyond its quota, so that one
+    /// remote domain cannot displace everyone else's. Returns the evicted IDs.
     pub(crate) async fn remove_own_surplus(
         &self,
         change: &mut PubsubChange,
@@ -196,6 +203,7 @@ impl Call<'_> {
         if surplus == 0 || self.trust(node) != Trust::RemoteStranger {
             return Ok(Vec::new());
         }
+
         let kept = (most as usize).div_ceil(ITEM_PART);
         let limit = surplus.saturating_add(u32::try_from(kept).unwrap_or(most));
         let mut ids = self.stored(change.items_from(&node.stored, self.origin(), limit).await)?;
@@ -206,7 +214,7 @@ impl Call<'_> {
         Ok(ids)
     }
 
-    /// Charges a remote stranger for notifications of this size. Clients of this server are slowed down instead.
+    /// Charges a remote stranger for `bytes` of notifications. Local clients are throttled instead.
     pub(crate) fn charge_notifications(&self, node: &Node, bytes: usize) -> Result<(), StanzaError> {
         let rate = &self.rates.notifications;
         let spend = || rate.try_spend(self.origin(), NOTIFICATION_BYTES, Instant::now().into_std(), bytes);
@@ -214,7 +222,7 @@ impl Call<'_> {
             return Ok(());
         }
         self.cx.note_excess(&self.actor.jid, &NOTIFICATIONS);
-        let text = "your domain causes too many notifications; try again later";
+        let text = "your domain is triggering too many notifications; try again later";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait))
     }
 }

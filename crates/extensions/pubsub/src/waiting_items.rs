@@ -1,5 +1,6 @@
-//! Last items that wait until their client has taken what it got before. Each is read when it is sent, because a client
-//! may take nothing for a long time.
+//! Last items deferred until a slow client has drained its inbox.
+//!
+//! A client may stall for a long time, so each item is loaded only when it is about to be sent.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,25 +17,25 @@ use crate::{
     node::Node,
 };
 
-/// Maximum number of items that wait for one session.
+/// Maximum number of deferred items per session.
 const ITEMS_MAX: usize = 10_000;
 
-/// Last items that wait, by the number of their session. One task for each session sends them.
+/// Deferred items by session generation, each stored as a node and an item position. One task per session sends them.
 #[derive(Default)]
 pub(crate) struct WaitingItems(Mutex<HashMap<u64, BTreeMap<WaitingNode, i64>>>);
 
-/// Node whose last item waits. The position of the item is beside it.
+/// A node with a deferred last item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WaitingNode {
-    /// Whether the node belongs to somebody else. The client gets the items of its own account first.
+    /// Whether the node belongs to another owner. This field comes first so that a client's own items sort first.
     pub(crate) is_foreign: bool,
-    /// Number of the node.
+    /// The node's database ID.
     pub(crate) number: i64,
     pub(crate) cause: Cause,
 }
 
 impl WaitingItems {
-    /// Adds items; only one of each node waits. Returns whether a task must be started that sends them.
+    /// Queues items, keeping one per node. Returns whether the caller must spawn a task to send them.
     fn add(&self, session: u64, items: impl Iterator<Item = (WaitingNode, i64)>) -> bool {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
@@ -44,7 +45,7 @@ impl WaitingItems {
         is_first
     }
 
-    /// Takes the next item. After `None`, the next [`Self::add`] needs a new task.
+    /// Takes the next item. Once this returns `None`, the next [`Self::add`] requires a new task.
     fn next(&self, session: u64) -> Option<(WaitingNode, i64)> {
         let mut sessions = self.0.lock();
         let next = sessions.get_mut(&session)?.pop_first();
@@ -54,13 +55,13 @@ impl WaitingItems {
         next
     }
 
-    /// Drops the items of a session that has ended.
+    /// Discards the queue for a session that has ended.
     pub(crate) fn forget(&self, session: u64) {
         self.0.lock().remove(&session);
     }
 }
 
-/// Sends a session items as soon as it has room for them.
+/// Sends items in the background as the session's inbox drains.
 pub(crate) fn send_later(
     engine: &Arc<Engine>,
     cx: &Context,
@@ -71,7 +72,7 @@ pub(crate) fn send_later(
         return;
     }
     let (engine, cx, session) = (engine.clone(), cx.clone(), session.clone());
-    // Nothing waits for this task: the client may take nothing.
+    // Detached, because the client may never read.
     tokio::spawn(async move {
         loop {
             session.inbox.until_half_empty().await;
@@ -79,14 +80,14 @@ pub(crate) fn send_later(
                 return;
             };
             if let Err(error) = send(&engine, &cx, &session, node, position).await {
-                tracing::warn!(target: "pubsub", %error, "could not read a last item for a client");
+                tracing::warn!(target: "pubsub", %error, "failed to load last item");
             }
         }
     });
 }
 
-/// Sends the last item of a node, unless it was removed meanwhile or there is a newer one: whoever may see that was
-/// notified of it.
+/// Sends a node's last item unless it has since been removed or superseded. A newer item has already been announced to
+/// everyone allowed to see it.
 async fn send(
     engine: &Engine,
     cx: &Context,
@@ -130,7 +131,7 @@ mod tests {
     fn one_task_sends_each_node_once() {
         let waiting = WaitingItems::default();
         assert!(waiting.add(7, items(0..4)));
-        assert!(!waiting.add(7, items(0..5)), "a task sends them already");
+        assert!(!waiting.add(7, items(0..5)), "a task is already running");
         assert!(waiting.add(8, items(0..1)), "another session");
         let taken: Vec<i64> = std::iter::from_fn(|| waiting.next(7))
             .map(|(node, _)| node.number)

@@ -1,6 +1,11 @@
-//! One server of a cluster makes all changes at a service, and sends their notifications. So everybody gets the notifications in the
-//! same order, whatever server the changes come from. The same holds for changes that the clients of an account make to
-//! its nodes.
+//! Single-writer delegation in a cluster.
+//!
+//! Invariant: one cluster node, the writer, executes all writes to a service and sends their notifications, so every
+//! subscriber sees the same order no matter where a request arrived. The same applies to writes that an account's own
+//! clients make to its PEP nodes.
+//!
+//! Other cluster nodes forward the stanza to the writer, which responds to the sender directly. They handle it
+//! themselves only if the request is server-generated, is too large to forward, or the writer is gone.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,13 +22,16 @@ use crate::{
     service::{HostService, ServiceRequest},
 };
 
-/// Time for a change on another server.
+/// How long to wait for the writer to complete a forwarded write.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Time from the arrival of a change until it must have begun here. After [`TIMEOUT`] the sender is told that no server
-/// has answered, and may repeat the change. This is shorter, because the request was sent before that.
+/// How soon after arrival the writer must start a forwarded write.
+///
+/// After [`TIMEOUT`] the sender receives an error and may retry. This limit is shorter to allow for the time that the
+/// request spent in transit.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Asks the writer to make a change. It returns the cost for the sender, or `None` if the stanza is malformed.
+/// Asks the writer to execute a write. The response is the cost to charge the sender, or `None` if the stanza is
+/// malformed.
 #[derive(Serialize, Deserialize)]
 struct Change {
     is_guest: bool,
@@ -34,21 +42,21 @@ base::rpc::requests! {
     "pubsub.change": Change => Option<usize>;
 }
 
-/// The server that makes the changes of an account with a client on this server. It has a client of the account, too,
-/// and so knows the contacts who are online on other servers.
+/// Returns the writer for a locally connected account. It is always a cluster node with one of the account's sessions,
+/// so it knows which remote contacts are online.
 pub(crate) fn of_account(cx: &Context, account: &Jid) -> u64 {
     let resources = cx.resources(account);
     resources.iter().map(|resource| resource.node).fold(cx.node(), u64::min)
 }
 
-/// Has another server make a change and answer the sender, if that is its task. Returns the cost for the sender.
-/// `None`: this server has to make it.
+/// Forwards a write to `writer`, which also responds to the sender. Returns the cost to charge the sender, or `None` if
+/// the write must be handled locally.
 pub(crate) async fn delegate(
     cx: &Context,
     writer: u64,
     request: &ServiceRequest<'_>,
 ) -> Option<Result<usize, StanzaError>> {
-    // This server waits for the answer to a request of its own.
+    // Server-generated requests stay local, because the response is awaited on this cluster node.
     let is_own = |from: &Jid| from.is_bare() && cx.hosts().contains(from.domain());
     if writer == cx.node() || request.stanza.from.as_ref().is_none_or(is_own) {
         return None;
@@ -65,17 +73,17 @@ pub(crate) async fn delegate(
     };
     match cx.call(writer, &change, TIMEOUT).await {
         Ok(Some(cost)) => Some(Ok(cost)),
-        // It has ended, or has no handler yet.
+        // The writer has left the cluster or has not registered its handler yet.
         Err(RpcError::Gone | RpcError::Unknown) => None,
         Ok(None) | Err(RpcError::Timeout | RpcError::Failed(_)) => Some(Err(StanzaError::with_text(
             Condition::RemoteServerTimeout,
-            "another server of this cluster does not answer; try again later",
+            "another node in this cluster is not responding; try again later",
         )
         .of_type(ErrorType::Wait))),
     }
 }
 
-/// Lets this server make changes for the others.
+/// Registers the handler for writes forwarded by peers.
 pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
     cx.register_rpc(move |cx, _, change: Change| {
         let engine = engine.clone();

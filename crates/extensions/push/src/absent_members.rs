@@ -1,14 +1,16 @@
-//! Messages of rooms for members who are absent. They wake the devices that are not in the room.
+//! Wakes a room member's devices for messages sent while those devices are not in the room.
 //!
-//! No session gets such a message: clients do not expect one of a room that they have not entered. A woken app enters
-//! the room, and reads it there. Only a message that the room's archive lacks is stored for the next login.
+//! These messages are not delivered to any session, because clients do not expect messages from a room they have not
+//! joined. Instead, the woken app joins the room and reads them there. A message is stored for the next login only if
+//! it is missing from the room's archive.
 //!
-//! Rooms of this server know who has asked. Any other room is believed only if the user has registered with it, in the
-//! way that Tigase has defined. Everybody else gets the error of RFC 6121 §8.5.2.1.1 for a groupchat message to a bare
-//! JID.
+//! Local rooms track which members have opted in. Any other room is trusted only if the user has registered with it
+//! using Tigase's extension. All other senders get the error that RFC 6121 §8.5.2.1.1 specifies for a groupchat message
+//! to a bare JID.
 //!
-//! In a cluster, the routing node assigns each device to exactly one node, which wakes it unless it has a session in the
-//! room there. The assignment holds if sessions end or move meanwhile, so that race can only cause a needless wake-up.
+//! Invariant: in a cluster, the routing node assigns each device to exactly one node, which wakes the device unless it
+//! has a local session in the room. The assignment stands even if sessions end or move in the meantime, so that race
+//! can at worst cause a spurious wake-up.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,10 +32,10 @@ use storage::{Storage, StorageError};
 
 use crate::{Waker, notifications, sleep::is_in_room_of};
 
-/// Namespace of the device assignment, which only travels between nodes.
+/// Namespace of the device assignment element, which is only ever sent between nodes.
 const ASSIGNMENT_NS: &str = "urn:hearth:push:assignment";
 
-/// Whether a member wants the messages of a room while absent.
+/// Whether a member wants to receive a room's messages while absent.
 enum Registration {
     WithMessages { nick: String },
     WithoutMessages,
@@ -83,7 +85,7 @@ impl AbsentMembers {
         Verdict::wait(async move { self.note_room_registration(flow).await.map(|()| true) })
     }
 
-    /// Notes that a client asks a room for its messages while absent, or takes that back, or asks for the form.
+    /// Tracks a client's request to opt in to or out of a room's messages, or to fetch its registration form.
     async fn note_room_registration(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Some(sender), Some(room)) = (flow.sender, &flow.stanza.to) else {
             return Ok(());
@@ -95,7 +97,8 @@ impl AbsentMembers {
             }
             return Ok(());
         }
-        // A late form must not undo this request.
+
+        // A form that arrives late must not override this request.
         asked.lock().remove(room);
         let Some(registration) = self.registration_in(&flow.stanza, room) else {
             return Ok(());
@@ -103,7 +106,7 @@ impl AbsentMembers {
         let stored = self.set_registration(&sender.account, room, registration.nick()).await;
         stored.map_err(|error| match error {
             StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
-            error => unavailable("storing a registration with a room", &error),
+            error => unavailable("storing a room registration", &error),
         })
     }
 
@@ -121,8 +124,9 @@ impl AbsentMembers {
         })
     }
 
-    /// Notes a room's answer that the user gets its messages already. Snikket's rooms send them without a request, so
-    /// the app makes none. The session must be in the room, and must have asked for the form.
+    /// Records a registration if the room's form shows that the user already receives its messages. Snikket rooms
+    /// enable this by default, so the app never opts in explicitly. The form is ignored unless the session is in the
+    /// room and requested it.
     async fn note_registration_form(&self, session: &Session, answer: &Stanza) {
         let (account, asked) = (&session.account, &session.account.registered_rooms.asked);
         let Some(room) = &answer.from else { return };
@@ -134,11 +138,11 @@ impl AbsentMembers {
             && !account.registered_rooms.contains(room.as_str())
             && let Err(error) = self.set_registration(account, room, Some(&nick)).await
         {
-            tracing::debug!(target: "router", %error, "could not store a registration with a room");
+            tracing::debug!(target: "router", %error, "failed to store room registration");
         }
     }
 
-    /// What an IQ says about a registration with a room that is not of this server.
+    /// Extracts the registration state from an IQ. Returns `None` if it has none or `room` is not a remote room.
     fn registration_in(&self, iq: &Stanza, room: &Jid) -> Option<Registration> {
         let query = iq.find("query", ns::REGISTER)?;
         if !room.is_bare()
@@ -148,6 +152,7 @@ impl AbsentMembers {
         {
             return None;
         }
+
         let query = query.to_element();
         if query.find("remove", ns::REGISTER).is_some() {
             return Some(Registration::WithoutMessages);
@@ -181,7 +186,8 @@ impl AbsentMembers {
             .await
     }
 
-    /// Stage: wakes absent devices for a groupchat message from a registered room. Consumes one for the bare JID.
+    /// Stage: wakes absent devices for a groupchat message from a registered room. Consumes the message if it is
+    /// addressed to the bare JID.
     pub fn take_room_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let message = &flow.stanza;
         let (Kind::Message(MessageType::Groupchat), 0, Some(account)) = (message.kind, flow.hops, &flow.recipient)
@@ -194,6 +200,7 @@ impl AbsentMembers {
         let Some(nick) = account.registered_rooms.nicks.load().get(from.bare_str()).cloned() else {
             return Verdict::Continue;
         };
+
         if to.is_bare() {
             if is_archived(message) {
                 self.tracer.trace(message, Step::StoredInRoom);
@@ -204,7 +211,9 @@ impl AbsentMembers {
                     .map(|()| false)
             });
         }
-        // While one device is in the room, the room sends nothing to the bare JID. The others need the message anyway.
+
+        // While any device is in the room, the room sends nothing to the bare JID, but the other devices still need
+        // waking.
         let sessions = self.directory.sessions(to.bare_str());
         let is_own = from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
         let is_new = !is_own && !is_history(message) && must_see(message);
@@ -215,7 +224,7 @@ impl AbsentMembers {
         Verdict::Continue
     }
 
-    /// Sends other nodes the devices that they decide on. Returns the resources that remain for this node.
+    /// Sends each peer the devices it is responsible for, and returns the resources assigned to this node.
     fn assign_devices(
         &self,
         router: &Router,
@@ -264,14 +273,14 @@ impl AbsentMembers {
         local
     }
 
-    /// Like [`Self::wake_assigned`], for an account whose sessions have all left this node.
+    /// Like [`Self::wake_assigned`], but for an account that no longer has any sessions on this node.
     pub(crate) async fn wake_departed(&self, router: &Arc<Router>, message: Stanza) {
         let Some(to) = &message.to else { return };
         let found = self.accounts.find(&to.to_bare()).await;
         let found = found.map_err(|error| unavailable("looking up an account", &error));
         let Ok(Some(account)) = found else { return };
         if let Err(error) = account.profile(&self.storage).await {
-            tracing::warn!(target: "push", %error, "could not read the push registrations of a room member");
+            tracing::warn!(target: "push", %error, "failed to read room member's push registrations");
             return;
         }
 
@@ -312,7 +321,8 @@ impl AbsentMembers {
         });
     }
 
-    /// `present` has the full JIDs of the account that are in the room.
+    /// Wakes the account's absent devices, and stores the message if the user could not otherwise retrieve it.
+    /// `present` lists the account's full JIDs that are in the room.
     async fn deliver_to_absent(
         &self,
         router: &Arc<Router>,
@@ -322,16 +332,14 @@ impl AbsentMembers {
     ) -> Result<(), StanzaError> {
         let is_present = |resource: &str| present.iter().any(|jid| jid.resource() == Some(resource));
         self.waker.wake_devices(router, account, message, is_present);
+
         let must_store =
             present.is_empty() && must_see(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
-        let Some(feature) = router
-            .features()
-            .ports()
-            .message_store
-            .as_deref()
-            .filter(|_| must_store)
-        else {
-            return Ok(());
+        if !must_store {
+        return Ok(());
+        }
+        let Some(feature) = router.features().ports().message_store.as_deref() else {
+        return Ok(());
         };
         let message = UndeliveredMessage {
             stanza: message.clone(),
@@ -355,8 +363,8 @@ impl AbsentMembers {
         Some(Box::pin(self.note_registration_form(session, stanza)))
     }
 
-    /// Passes a message of a local room to a local member who has asked for it. Its recipient is the bare JID.
-    /// `present` has the member's full JIDs that are in the room. The room gets no error.
+    /// Handles a local room's message to the bare JID of a local member who has opted in. `present` lists the member's
+    /// full JIDs that are in the room. Errors are never returned to the room.
     pub(crate) async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]) {
         let Some(to) = &message.to else { return };
         let found = self.accounts.find(to).await;
@@ -366,18 +374,19 @@ impl AbsentMembers {
         };
         let mut flow = Flow::new(message, None);
         if router.filter_received(&mut flow, &account).await == Ok(true) {
-            // A full quota has its own metric.
+            // Quota rejections are already counted by a metric.
             let _ = self.deliver_to_absent(router, &account, &flow.stanza, present).await;
         }
     }
 }
 
-/// Whether a stanza may be the registration form of a room.
+/// Returns whether `stanza` could be a room's registration form.
 fn is_registration_form(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Iq(IqType::Result) && stanza.has("query", ns::REGISTER)
 }
 
-/// Whether the archive of its room is known to have a message. Prosody may send it before it has given it an ID.
+/// Returns whether `message` is known to be in the room's archive. False negatives are possible, because Prosody may
+/// send a message before assigning its ID.
 fn is_archived(message: &Stanza) -> bool {
     let room = message.from.as_ref().map(Jid::to_bare);
     !Hint::NoPermanentStore.is_in(message) && room.is_some_and(|room| StanzaId::find(message, &room).is_some())

@@ -1,4 +1,4 @@
-//! Connects the events of the router and of client streams to this crate's components.
+//! Dispatches router and client stream events to this crate's components.
 
 use std::sync::Arc;
 

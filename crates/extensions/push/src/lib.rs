@@ -1,13 +1,11 @@
-//! Push notifications (XEP-0357), and hibernation of the sessions that depend on them.
+//! Push notifications (XEP-0357) and hibernation for push-enabled sessions.
 //!
-//! | topic | module |
-//! |---|---|
-//! | which devices a stanza wakes | `wake` |
-//! | room messages for absent members | `absent_members` |
-//! | enabling push, and notifying push services | `notifications` |
-//! | which session a registration belongs to | `registrations` |
-//! | hibernation, session records and adoption | `sleep` |
-//! | the events that drive all of these | `hooks` |
+//! - `wake`: decides which devices a stanza wakes
+//! - `absent_members`: wakes room members who have not joined the room
+//! - `notifications`: handles requests to enable push, and notifies push services
+//! - `registrations`: associates push registrations with sessions
+//! - `hibernation`: hibernation, session records and adoption
+//! - `hooks`: dispatches router events to the other modules
 
 mod absent_members;
 mod hooks;
@@ -43,20 +41,20 @@ pub const LIMITS: &[&base::limits::Limit] = &[
 pub struct Devices {
     /// Decides which devices to wake.
     pub waker: Arc<Waker>,
-    /// Session records.
+    /// Persists sessions that can hibernate.
     pub records: Arc<Records>,
-    /// The rooms of each session.
+    /// Tracks the rooms that each session has joined.
     rooms: Arc<RoomTracker>,
-    /// Hibernation and adoption.
+    /// Hibernates sessions and adopts those from other nodes.
     pub hibernator: Arc<Hibernator>,
-    /// Push registrations.
+    /// Keeps cached push registrations up to date.
     pub registrations: Arc<Registrations>,
-    /// Room messages for absent members.
+    /// Handles room messages for members who are not in the room.
     pub absent_members: Arc<AbsentMembers>,
 }
 
 impl Devices {
-    /// Creates the components.
+    /// Creates the components and wires them together.
     #[must_use]
     pub fn new(core: &Core) -> Arc<Self> {
         let waker = Arc::new(Waker::new(core));
@@ -75,14 +73,14 @@ impl Devices {
         })
     }
 
-    /// The components that were plugged into `router`.
+    /// Returns the instance that is plugged into `router`.
     ///
     /// # Panics
     ///
-    /// If the router was assembled with other [`router::DeviceHooks`].
+    /// Panics if the router was built with a different [`router::DeviceHooks`] implementation.
     #[must_use]
     pub fn of(router: &Router) -> &Self {
         let hooks: &dyn Any = router.device_hooks();
-        hooks.downcast_ref().expect("the router was assembled with Devices")
+        hooks.downcast_ref().expect("router should be built with Devices")
     }
 }

@@ -1,7 +1,7 @@
-//! Push registrations in memory, and the sessions that they belong to.
+//! Keeps cached push registrations up to date and associates them with sessions.
 //!
-//! A registration belongs to the session with its resource. Other nodes know no more of a session than that. So when a
-//! client comes back under a new resource, its registrations get that resource.
+//! A registration is matched to its session by resource, because that is all other nodes know about the session. When a
+//! client reconnects with a new resource, its registrations are updated to match.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use storage::{Storage, StorageError};
 
 use crate::{Devices, Hibernator};
 
-/// Keeps push registrations in line with the database and with their sessions.
+/// Keeps push registrations in sync with the database and with their sessions.
 pub struct Registrations {
     storage: Storage,
     directory: Arc<Directory>,
@@ -28,11 +28,11 @@ impl Registrations {
         }
     }
 
-    /// Changes the push registrations of an account. `change` does that in the database. Then the memory of all nodes
-    /// follows.
+    /// Runs `change`, which modifies the account's push registrations in the database, then updates the cache on all
+    /// nodes.
     ///
     /// # Errors
-    /// Those of `change`, or if the database does not answer.
+    /// Fails if `change` fails or the database is unavailable.
     pub async fn change_push(
         &self,
         router: &Arc<Router>,
@@ -45,11 +45,11 @@ impl Registrations {
         Ok(())
     }
 
-    /// Gives a session the registrations of its device that have another resource. They are those with the id of its
-    /// client (XEP-0388), and those of `former_resource`, which the client is known to have had.
+    /// Moves a device's registrations to the session's resource. A registration matches if it has the session's client
+    /// ID (XEP-0388) or belongs to `former_resource`, a resource that the client is known to have used.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub(crate) async fn assign_push(
         &self,
         router: &Arc<Router>,
@@ -70,20 +70,20 @@ impl Registrations {
         Ok(())
     }
 
-    /// Handles that another node has changed the profile of an account. A session here may have lost its registration.
+    /// Reloads a profile that another node has changed, in case a local session has lost its registration.
     pub(crate) fn review_push(&self, router: &Arc<Router>, account: Arc<Account>) {
         let sessions = self.directory.sessions(account.jid.as_str());
         if sessions.iter().any(|session| session.has_push()) {
             let router = router.clone();
             self.cluster_state.spawn(async move {
-                // A profile that is loaded already does not fail.
+                // This cannot fail once the profile is loaded.
                 let _ = account.profile(router.storage()).await;
                 Devices::of(&router).registrations.notify_of_push(&router, &account);
             });
         }
     }
 
-    /// Tells the account's sessions on this node that [`Session::has_push`] may have changed.
+    /// Notifies the account's local sessions that [`Session::has_push`] may have changed.
     pub(crate) fn notify_of_push(&self, router: &Arc<Router>, account: &Account) {
         for session in self.directory.sessions(account.jid.as_str()) {
             self.hibernator.on_push_changed(router, &session);

@@ -1,5 +1,7 @@
-//! Changes of the block list. Each node reads them from the database. The node of an administrator also asks the others
-//! to do so at once.
+//! Propagation of blocklist changes.
+//!
+//! Every node picks up changes from the database. The node that handles an administrator's change also asks its peers
+//! to reload immediately.
 
 use std::{
     mem,
@@ -17,16 +19,16 @@ use storage::StorageError;
 use super::{Hits, Removed, Rules};
 use crate::{Antispam, ServerBlocklist};
 
-/// Name of the service among all that talk to other nodes.
+/// Service name for inter-node messages.
 const NAME: &str = "blocklist";
-/// Time in which another node must have applied a change.
+/// How long to wait for a peer to apply a change.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which hits are stored.
+/// How often hit counts are flushed to the database.
 const HITS_INTERVAL: Duration = Duration::from_secs(10);
-/// Delay before the list is read again after an error.
+/// Delay before retrying a failed reload.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The rules that sessions and rooms of this node were last checked with, and what was removed then.
+/// The rules last applied to this node's sessions and rooms, and the resulting removals.
 #[derive(Default)]
 pub(super) struct Applied {
     rules: Arc<Rules>,
@@ -35,7 +37,7 @@ pub(super) struct Applied {
 
 impl ServerBlocklist {
     pub(super) fn change(&self, change: impl Fn(&mut Rules)) {
-        // The lock keeps two changes from overtaking each other.
+        // Reuse the `hits` lock to serialize this read-modify-write.
         let _one_at_a_time = self.hits.lock();
         let mut rules = Rules::clone(&self.rules.load());
         change(&mut rules);
@@ -46,10 +48,10 @@ impl ServerBlocklist {
         self.note_block();
     }
 
-    /// Reads the block list if it has changed, and removes the occupants and the presence of newly blocked JIDs.
+    /// Reloads the blocklist if it has changed, then removes newly blocked JIDs from rooms and marks them unavailable.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn refresh(&self, router: &Arc<Router>) -> Result<(), StorageError> {
         let mut applied = self.applied.lock().await;
         let stored = self.rules.load().stored.clone();
@@ -69,11 +71,13 @@ impl ServerBlocklist {
         Ok(())
     }
 
-    /// Makes all nodes apply the block list and store their hits. Returns the occupants and presence that they have
-    /// removed for the change with this version, and whether all have answered.
+    /// Makes every node apply the blocklist and flush its hit counts.
+    ///
+    /// Returns the number of occupants and presences removed by the change with the given `version`, and whether every
+    /// node responded.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn refresh_everywhere(
         &self,
         router: &Arc<Router>,
@@ -95,7 +99,7 @@ impl ServerBlocklist {
         Ok((removed, have_all_answered))
     }
 
-    /// Applies the changes of the block list, and stores its hits, until the storage is closed.
+    /// Applies blocklist changes and periodically flushes hit counts until storage is closed.
     pub async fn follow(&self, router: &Arc<Router>) {
         let mut changes = self.storage.cluster().changes();
         let mut ticks = tokio::time::interval(HITS_INTERVAL);
@@ -112,18 +116,19 @@ impl ServerBlocklist {
         }
     }
 
-    /// Like [`Self::refresh`], but retries until the database answers.
+    /// Like [`Self::refresh`], but retries until the database is available.
     pub async fn apply(&self, router: &Arc<Router>) {
         while let Err(error) = self.refresh(router).await {
             if matches!(error, StorageError::Closed) {
                 return;
             }
-            tracing::warn!(target: "router", %error, "could not read the block list; retrying in 1 s");
+            tracing::warn!(target: "router", %error, "failed to load blocklist; retrying in 1 s");
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Returns what this node has removed for the change with this version. It may have noticed the change by itself.
+    /// Refreshes this node and returns the removals for `version`, even if the node had already picked up that change
+    /// on its own.
     async fn apply_here(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
         self.refresh(router).await?;
         self.store_hits().await;
@@ -143,12 +148,13 @@ impl ServerBlocklist {
         }
         let (entries, lists) = (Vec::from_iter(entries), Vec::from_iter(lists));
         if let Err(error) = self.storage.blocklist().add_hits(&entries, &lists).await {
-            tracing::warn!(target: "router", %error, "could not store the latest hits of the block list");
+            tracing::warn!(target: "router", %error, "failed to store blocklist hit counts");
         }
     }
 }
 
-/// Asks a node to apply a change. It returns the numbers of removed occupants and presences; `None` without a database.
+/// Asks a peer to apply a change. The response is the number of occupants and presences removed, or `None` if the peer
+/// cannot reach the database.
 #[derive(Serialize, Deserialize)]
 struct Apply {
     version: i64,
@@ -167,13 +173,13 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
 }
 
-/// Announces that the stored messages of a sender are about to be removed.
+/// Announces that a sender's stored messages are about to be removed.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Removing;
 
 base::rpc::message!(NAME, Removing);
 
-/// Receives the messages of other nodes. It has no domain.
+/// Receives messages from peers. This service has no domain of its own.
 pub(crate) struct BlocklistService;
 
 #[async_trait]
@@ -186,7 +192,7 @@ impl Service for BlocklistService {
         NAME
     }
 
-    /// Another node removes the stored messages of a sender.
+    /// Handles a peer's announcement that it is removing a sender's stored messages.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
         Antispam::of(cx.router()).blocklist.note_block();
     }

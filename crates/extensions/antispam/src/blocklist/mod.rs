@@ -1,14 +1,12 @@
-//! The block list of the server: no stanza passes between this server and the JIDs and domains on it.
+//! The server-wide blocklist, which stops all traffic to and from the listed JIDs and domains.
 //!
-//! | topic | file |
-//! |---|---|
-//! | the check of each stanza | here |
-//! | the list in memory, and the rule that decides | `rules` |
-//! | entries of shared lists | `rtbl` |
-//! | changes of the list, on all nodes; counts of hits | `changes` |
-//! | removal of what blocked senders have left | `removal` |
+//! Local domains are never blocked, even if they are listed. This module checks each stanza, and its submodules
+//! maintain the list:
 //!
-//! Domains of this server are never blocked, whatever a list says.
+//! - `rules`: the in-memory list and rule precedence
+//! - `rtbl`: the entry format of shared blocklists
+//! - `changes`: cluster-wide propagation and hit counters
+//! - `removal`: cleanup of data left behind by blocked senders
 
 mod changes;
 mod removal;
@@ -39,17 +37,17 @@ pub use removal::Removed;
 pub use rules::BlockRule;
 use rules::Rules;
 
-/// Time after a block in which messages that were on their way are still stored.
+/// How long after a block in-flight messages may still reach storage.
 const LATE: Duration = Duration::from_secs(5);
 
-/// Hits that are not stored yet: of entries, and of shared lists by their ids.
+/// Hit counts not yet written to the database, keyed by entry and by shared list ID.
 #[derive(Default)]
 struct Hits {
     entries: HashMap<String, u32>,
     lists: HashMap<i64, u32>,
 }
 
-/// This node's copy of the server's block list.
+/// This node's copy of the server-wide blocklist.
 pub struct ServerBlocklist {
     storage: Storage,
     services: Arc<Services>,
@@ -59,12 +57,12 @@ pub struct ServerBlocklist {
     forwarder: Arc<Forwarder>,
     tracer: Arc<Tracer>,
     rules: ArcSwap<Rules>,
-    /// Whether there are rules. Most servers have none, and each stanza asks.
+    /// Fast path for the per-stanza check, since most servers have no rules.
     has_rules: AtomicBool,
-    /// Allows one refresh at a time.
+    /// The result of the last refresh. The lock also serializes refreshes.
     applied: tokio::sync::Mutex<changes::Applied>,
     hits: Mutex<Hits>,
-    /// Whether the rules have changed since this node has last removed what waits.
+    /// Whether the rules have changed since this node last purged pending stanzas.
     needs_clean_up: AtomicBool,
     /// Time of the last block by an administrator, a shared list or a user.
     blocked_at: Mutex<Timestamp>,
@@ -89,7 +87,7 @@ impl ServerBlocklist {
         }
     }
 
-    /// The rule that decides about a JID; `None` if there is none.
+    /// Returns the rule that applies to `jid`, if any.
     #[must_use]
     pub fn rule(&self, jid: &Jid) -> Option<BlockRule> {
         if !self.has_rules() || self.services.is_local(jid.domain()) {
@@ -98,7 +96,7 @@ impl ServerBlocklist {
         self.rules.load().find(jid.bare_str())
     }
 
-    /// ID of the shared list at this node of a service, if the server follows it.
+    /// Returns the ID of the shared list published at PubSub node `node` on `service`, if the server follows that list.
     #[must_use]
     pub fn shared_list(&self, service: &Jid, node: &str) -> Option<i64> {
         let rules = self.rules.load();
@@ -107,10 +105,10 @@ impl ServerBlocklist {
         found.map(|list| list.id)
     }
 
-    /// Checks a stanza that is routed. Returns false if it is dropped.
+    /// Checks a stanza against the blocklist, returning `false` if it must be silently dropped.
     ///
     /// # Errors
-    /// `not-allowed` if its sender or its recipient is blocked, and the sender waits for an answer.
+    /// Returns `not-allowed` if either party is blocked and the sender expects a response.
     pub(crate) fn check(&self, flow: &Flow<'_>) -> Result<bool, StanzaError> {
         let stanza = &flow.stanza;
         let (true, Some(from), Some(to)) = (self.has_rules(), &stanza.from, &stanza.to) else {
@@ -119,7 +117,8 @@ impl ServerBlocklist {
         if flow.is_bounce || from.domain() == to.domain() {
             return Ok(true);
         }
-        // A user can still leave a blocked contact or room, and the roster changes.
+        // Users must still be able to leave a blocked room, or to unsubscribe from a blocked contact and have their
+        // roster updated.
         let is_end = matches!(
             stanza.kind,
             Kind::Presence(PresenceType::Unsubscribe | PresenceType::Unsubscribed)
@@ -143,13 +142,13 @@ impl ServerBlocklist {
         self.has_rules.load(Ordering::Acquire)
     }
 
-    /// The rule that blocks the sender of a stanza, or somebody for whom that passes it on.
+    /// Returns the rule that blocks the stanza's sender or, for a relayed stanza, one of its original authors.
     fn rule_for_sender(&self, stanza: &Stanza) -> Option<BlockRule> {
         let blocking = |jid: &Jid| self.rule(jid).filter(BlockRule::is_block);
         blocking(stanza.from.as_ref()?).or_else(|| authors(stanza).iter().find_map(blocking))
     }
 
-    /// Counts a hit if the rule blocks. Returns whether it does.
+    /// Records a hit and returns `true` if `rule` is a blocking rule.
     fn count(&self, rule: Option<BlockRule>) -> bool {
         let hits = &self.hits;
         let increment = |count: &mut u32| *count = count.saturating_add(1);
@@ -161,12 +160,12 @@ impl ServerBlocklist {
         true
     }
 
-    /// Stage: rejects a local client's stanza to a blocked address.
+    /// Stage: rejects a local client's stanza to a blocked JID.
     pub fn block_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.check(flow).into()
     }
 
-    /// Stage: rejects any other stanza from or to a blocked address.
+    /// Stage: rejects stanzas to or from a blocked JID that were not sent by a local client.
     pub fn block_routed<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.sender.is_some() {
             return Verdict::Continue;
@@ -208,14 +207,14 @@ impl Blocklist for ServerBlocklist {
     }
 }
 
-/// Whether a stanza only ends something: an error, or unavailable presence.
 fn is_final(stanza: &Stanza) -> bool {
     stanza.kind.is_error() || stanza.kind == Kind::Presence(PresenceType::Unavailable)
 }
 
-/// JIDs for which the sender passes a message on: invitations and their refusals by way of a room (XEP-0045 §7.8.2), and
-/// copies by way of a multicast service (XEP-0033 §4.6.7). A room would take an error for a message of an occupant as a
-/// reason to remove its recipient.
+/// Returns the original authors of a relayed message: a mediated invitation or decline (XEP-0045 §7.8.2), or a
+/// multicast copy (XEP-0033 §4.6.7).
+///
+/// Groupchat messages are exempt, because bouncing one would make the room kick the recipient.
 fn authors(stanza: &Stanza) -> Vec<Jid> {
     if !matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Groupchat) {
         return Vec::new();

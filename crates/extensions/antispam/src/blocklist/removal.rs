@@ -1,5 +1,7 @@
-//! Removal of what blocked senders have left. Whatever delivers a waiting stanza asks the block list, too. So a removal
-//! that is late, or interrupted, lets nothing through.
+//! Cleanup of data left behind by blocked senders.
+//!
+//! Every path that delivers a pending stanza also checks the blocklist, so a late or interrupted cleanup never lets one
+//! through.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -13,29 +15,29 @@ use storage::{Removal, Storage, StorageError};
 use super::{Rules, changes::Removing};
 use crate::ServerBlocklist;
 
-/// Numbers of things that a block has removed.
+/// Counts of everything removed by a block.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Removed {
-    /// Undelivered messages. They are gone from the archives, too.
+    /// Undelivered messages, which are also deleted from the archives.
     pub messages: u64,
-    /// Held messages of strangers.
+    /// Held messages from strangers.
     pub held: u64,
-    /// Unanswered contact requests.
+    /// Pending contact requests.
     pub requests: u64,
-    /// Subscriptions to publish-subscribe nodes.
+    /// PubSub subscriptions.
     pub subscriptions: u64,
-    /// Occupants of rooms.
+    /// Room occupants.
     pub occupants: u64,
-    /// Contacts and rooms that were declared unavailable, once for each session.
+    /// Contacts and rooms marked unavailable, counted once per session.
     pub presences: u64,
 }
 
 impl ServerBlocklist {
-    /// Removes the stored messages, contact requests and subscriptions of all blocked JIDs, for all accounts. Adds their
-    /// numbers to `removed`. Returns false if `limit` was over before the end.
+    /// Removes stored messages, contact requests and subscriptions from blocked JIDs across all accounts, adding the
+    /// counts to `removed`. Returns `false` if it did not finish within `limit`.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocks(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
@@ -44,11 +46,11 @@ impl ServerBlocklist {
             .await
     }
 
-    /// Like [`Self::remove_blocked`], for the bare JID of a local account that is locked or deleted. If `limit` is over
-    /// before the end, this node continues in the background until it stops.
+    /// Like [`Self::remove_blocked`], but for the bare JID of a locked or deleted local account. If `limit` elapses
+    /// first, the cleanup continues in the background for as long as this node is running.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn remove_sent_by(
         &self,
         sender: &Jid,
@@ -67,28 +69,28 @@ impl ServerBlocklist {
                 let mut rest = Removed::default();
                 let sweep = rest.sweep_sender(&storage, Some(accounts.as_ref()), &sender, Duration::MAX);
                 if let Err(error) = sweep.await {
-                    tracing::warn!(target: "router", %error, %sender, "could not remove all that an account has sent");
+                    tracing::warn!(target: "router", %error, %sender, "failed to remove pending stanzas sent by account");
                 }
             });
         }
         Ok(is_finished)
     }
 
-    /// Returns whether the block list has changed since the last call, so that [`Self::remove_blocked`] may find
-    /// something. The list that a server reads at its start counts as a change.
+    /// Returns whether the blocklist has changed since the last call, in which case [`Self::remove_blocked`] may have
+    /// work to do. The initial load at startup counts as a change.
     #[must_use]
     pub fn take_blocklist_change(&self) -> bool {
         self.needs_clean_up.swap(false, Ordering::AcqRel)
     }
 
-    /// Notes that the messages that are stored so far may be removed.
+    /// Records that any message stored up to now may be subject to removal.
     pub(super) fn note_block(&self) {
         let now = self.storage.log().next_id().timestamp();
         let mut blocked_at = self.blocked_at.lock();
         *blocked_at = now.max(*blocked_at);
     }
 
-    /// Removes the occupants and the presence of JIDs that the rules `before` did not block, on this node.
+    /// Removes occupants and presence on this node for JIDs that are blocked now but were not under the `before` rules.
     pub(super) async fn remove_live(&self, router: &Arc<Router>, before: &Rules) -> Removed {
         let (cx, mut removed) = (router.context(), Removed::default());
         for feature in router.features().iter() {
@@ -101,17 +103,16 @@ impl ServerBlocklist {
                     .send_to_session(&session, presence.to(session.jid.clone()));
                 removed.presences += 1;
             }
-            // There may be many sessions, each with a long roster.
+            // Yield periodically, since there may be many sessions with large rosters.
             tokio::task::consume_budget().await;
         }
         removed
     }
 
-    /// Removes the undelivered messages, held messages and contact requests that wait for an account and come from
-    /// senders that it has blocked.
+    /// Removes an account's undelivered messages, held messages and contact requests from senders it has blocked.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn remove_waiting(
         &self,
         account: &Account,
@@ -126,22 +127,24 @@ impl ServerBlocklist {
         Ok(removed)
     }
 
-    /// Tells this node, and these others, that stored messages are about to be removed.
+    /// Notifies this node and `nodes` that stored messages are about to be removed.
     fn announce_removal(&self, nodes: impl IntoIterator<Item = u64>) {
         self.note_block();
         for node in nodes {
-            // A node that misses this closes a slow session, whose client then logs in again.
+            // Best effort: a node that misses the announcement closes a slow session, and the client reconnects.
             let _ = self.forwarder.send_to_service(node, &Removing);
         }
     }
 }
 
 impl Removed {
-    /// Removes what one bare JID has left for all accounts, and adds the numbers. `accounts` are those of the running
-    /// server, if there is one. Returns false if `limit` was over before the end.
+    /// Removes everything the bare JID `sender` has left pending for any account, adding the counts to `self`. Returns
+    /// `false` if it did not finish within `limit`.
+    ///
+    /// `accounts` is `None` when no server is running.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub async fn sweep_sender(
         &mut self,
         storage: &Storage,
@@ -187,8 +190,9 @@ fn removal<'a>(
     }
 }
 
-/// Unavailable presence in the name of a session's blocked contacts and rooms. The server does not remember which
-/// resources of a contact are online, so it comes from the bare JID.
+/// Builds unavailable presence on behalf of a session's blocked contacts and rooms.
+///
+/// The server does not track which of a contact's resources are online, so it sends that presence from the bare JID.
 fn unavailable_for(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
     let Some(profile) = session.account.loaded() else {
         return Vec::new();

@@ -1,27 +1,29 @@
-//! Real-time block lists (RTBL): nodes of a publish-subscribe service (XEP-0060) with one item for each blocked sender.
+//! Real-time blocklists (RTBL): PubSub nodes (XEP-0060) with one item per blocked sender.
 //!
-//! No XEP describes them. The id of an item is a bare JID or a domain, or its SHA-256 in hexadecimal digits. The payload
-//! does not matter.
+//! No XEP specifies the format. The item ID is a bare JID, a domain, or the hex-encoded SHA-256 hash of either. The
+//! payload is ignored.
 
 use protocol::{Jid, jid::registrable_domain};
 use sha2::{Digest as _, Sha256};
 use storage::JidHash;
 
-/// Hash of a text.
+/// Returns the SHA-256 hash of a bare JID or domain.
 #[must_use]
 pub fn hash(text: &str) -> JidHash {
     Sha256::digest(text).into()
 }
 
-/// The entry that the id of an item stands for; `None` if the id is no hash, bare JID or domain.
+/// Parses an item ID into a list entry. Returns `None` unless the ID is a hash, bare JID or domain.
 #[must_use]
 pub fn entry(id: &str) -> Option<JidHash> {
     let plain = || id.parse::<Jid>().ok().filter(Jid::is_bare);
     from_hex(id).or_else(|| plain().map(|jid| hash(jid.as_str())))
 }
 
-/// All entries that block a sender: its bare JID, its domain, and the parents of that up to the registrable domain. So
-/// no list blocks all of `org`. A list may have hashed either spelling of an internationalised domain.
+/// Returns every entry that would block a sender: its bare JID, its domain, and each parent up to the registrable
+/// domain. Stopping there prevents a list from blocking all of `org`.
+///
+/// Internationalized domains are included in both Unicode and ASCII form, since a list may have hashed either.
 pub(super) fn entries_for(local: Option<&str>, domain: &str) -> Vec<JidHash> {
     let ascii = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
     let parents = labels(domain) - labels(registrable_domain(domain));
@@ -33,7 +35,7 @@ pub(super) fn entries_for(local: Option<&str>, domain: &str) -> Vec<JidHash> {
     entries
 }
 
-/// A domain and its parents, the longest first.
+/// Iterates over `domain` and its parent domains, longest first.
 pub(super) fn with_parents(domain: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(domain), |domain| Some(domain.split_once('.')?.1))
 }

@@ -1,4 +1,4 @@
-//! The block list in memory.
+//! The in-memory blocklist.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -9,18 +9,18 @@ use storage::{JidHash, SharedBlocklist, Storage, StorageError};
 
 use super::rtbl;
 
-/// The rule that decides about an address.
+/// The blocklist rule that applies to a JID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BlockRule {
     /// An administrator has blocked this bare JID or domain.
     Entry(String),
     /// An administrator has exempted this bare JID or domain.
     Exemption(String),
-    /// The shared list with this id has the address.
+    /// The JID is on the shared list with this ID.
     SharedList(i64),
 }
 
-/// All rules. A change replaces the whole value.
+/// A snapshot of all rules, replaced as a whole on every change.
 #[derive(Default, Clone)]
 pub(super) struct Rules {
     pub(super) stored: Arc<Stored>,
@@ -28,19 +28,19 @@ pub(super) struct Rules {
     pub(super) configured: Arc<HashSet<String>>,
 }
 
-/// The rules in the database.
+/// Rules loaded from the database.
 #[derive(Default)]
 pub(super) struct Stored {
     pub(super) version: i64,
-    /// Entries of administrators, each with whether it is exempt.
+    /// Entries added by administrators. The value is `true` for an exemption and `false` for a block.
     entries: HashMap<String, bool>,
-    /// Domains of exempt JIDs. Their servers must be able to connect.
+    /// Domains with at least one exempt JID, whose servers must still be able to connect.
     exempt_at: HashSet<String>,
     shared: Vec<(SharedBlocklist, Arc<HashSet<JidHash>>)>,
 }
 
 impl BlockRule {
-    /// Whether the rule blocks the address.
+    /// Returns `true` unless the rule is an exemption.
     #[must_use]
     pub fn is_block(&self) -> bool {
         !matches!(self, Self::Exemption(_))
@@ -52,7 +52,8 @@ impl Rules {
         self.stored.entries.is_empty() && self.stored.shared.is_empty() && self.configured.is_empty()
     }
 
-    /// The rule for a normalised bare JID or domain. The most specific entry decides. Shared lists come last.
+    /// Finds the rule for a normalized bare JID or domain. The most specific entry wins, and shared lists are consulted
+    /// last.
     pub(super) fn find(&self, bare: &str) -> Option<BlockRule> {
         let (local, domain) = split(bare);
         let mut names = local.map(|_| bare).into_iter().chain(rtbl::with_parents(domain));
@@ -70,7 +71,7 @@ impl Rules {
 }
 
 impl Stored {
-    /// Reads the rules. Shared lists that have not changed are taken from `self`.
+    /// Loads the rules from the database, reusing unchanged shared lists from `self`.
     pub(super) async fn reload(&self, storage: &Storage, version: i64) -> Result<Self, StorageError> {
         let blocklist = storage.blocklist();
         let entries: HashMap<String, bool> = blocklist.jids().await?.into_iter().collect();
@@ -102,7 +103,7 @@ impl Stored {
     }
 
     fn find_shared(&self, bare: &str) -> Option<BlockRule> {
-        // A list that blocked the service of a list could never be corrected.
+        // Shared lists may not block a service that publishes one, or the correction could never be received.
         let is_service = |list: &SharedBlocklist| bare == list.service || bare == split(&list.service).1;
         if self.shared.is_empty() || self.lists().any(is_service) {
             return None;
@@ -115,7 +116,7 @@ impl Stored {
     }
 }
 
-/// Localpart and domain of a bare JID.
+/// Splits a bare JID into localpart and domain.
 fn split(bare: &str) -> (Option<&str>, &str) {
     bare.split_once('@')
         .map_or((None, bare), |(local, domain)| (Some(local), domain))

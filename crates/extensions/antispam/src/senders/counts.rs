@@ -1,70 +1,72 @@
-//! Counts of one sender, and the thresholds for a warning.
+//! Per-sender counters and the thresholds that trigger a warning.
 
 use std::collections::BTreeMap;
 
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 
-/// Number of different strangers at which a sender is suspect. People do not begin so many chats within an hour.
+/// Number of distinct strangers contacted that makes a sender suspicious. No human starts this many chats in an hour.
 const STRANGERS_MIN: u64 = 100;
-/// The same, for messages and contact requests of a remote domain. A local bot may send as many to a colleague.
+/// Threshold for messages and contact requests from a remote domain. Local accounts are exempt, since a bot may
+/// legitimately send this many to one user.
 const MESSAGES_MIN: u64 = 1_000;
-/// The same, for the times that a remote domain has hit limits.
+/// Threshold for limit violations by a remote domain.
 const DOMAIN_EXCESSES_MIN: u64 = 50;
-/// The same, for a local account. A client that imports a roster hits some without bad intent.
+/// Threshold for limit violations by a local account. It is higher because an innocent roster import can hit limits.
 const ACCOUNT_EXCESSES_MIN: u64 = 500;
-/// Size of the bitmap of recipients, in words of 64 bits. The estimate is good up to about 10,000 recipients.
+/// Size of the recipient bitmap in 64-bit words. The estimate is accurate up to about 10,000 recipients.
 const WORDS: usize = 32;
-/// Longer addresses are not remembered, in bytes.
+/// JIDs longer than this are not tracked individually.
 const ADDRESS_BYTES_MAX: usize = 255;
 
-/// Kind of an origin.
+/// The kind of sender that an origin represents.
 ///
 /// Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SenderKind {
-    /// A remote domain with its subdomains.
+    /// A remote domain, including its subdomains.
     Domain,
-    /// An account of this server.
+    /// A local account.
     Account,
     /// All guests of a host.
     Guests,
-    /// A service, component or other [trusted](router::Trust::Trusted) sender of this server.
+    /// A local service, component or other [trusted](router::Trust::Trusted) sender.
     Trusted,
 }
 
-/// Reason to warn of a sender.
+/// The reason a sender looks suspicious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suspicion {
-    /// It writes to many different strangers.
+    /// The sender contacts many distinct strangers.
     ManyStrangers,
-    /// It sends very many messages to strangers.
+    /// The sender floods strangers with messages.
     ManyMessages,
-    /// It keeps hitting limits.
+    /// The sender keeps hitting limits.
     Excesses,
 }
 
-/// Counts of one [origin](router::TrustPolicy::origin).
+/// Counters for one [origin](router::TrustPolicy::origin).
 ///
 /// Sent between nodes: never change the fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SenderCounts {
-    /// Bare JID of a local account, host of guests, domain of a local service, or a registrable domain.
+    /// A local account's bare JID, a host (for guests), a local service's domain, or a remote registrable domain.
     pub origin: String,
-    /// Kind of the origin.
+    /// Selects the warning thresholds.
     pub kind: SenderKind,
-    /// Stanzas of all kinds to strangers.
+    /// Total stanzas sent to strangers.
     pub stanzas: u64,
-    /// Messages among them.
+    /// Messages sent to strangers, included in `stanzas`.
     pub messages: u64,
-    /// Contact requests among them.
+    /// Contact requests sent to strangers, included in `stanzas`.
     pub requests: u64,
-    /// Times that it has hit each limit, by the name of the limit.
+    /// Number of limit violations, keyed by limit name.
     pub excesses: BTreeMap<String, u64>,
-    /// One bit for the hash of each recipient. Bitmaps of several nodes add up without counting a recipient twice.
+    /// Bitmap of recipient hashes. Bitmaps from different nodes can be merged without double-counting.
     recipients: [u64; WORDS],
-    /// The bare JID that leads among those of a domain, and its lead (the majority vote of Boyer and Moore).
+    /// The candidate for the domain's dominant bare JID (Boyer-Moore majority vote).
     leader: String,
+    /// The candidate's vote margin.
     lead: u64,
 }
 
@@ -83,8 +85,8 @@ impl SenderCounts {
         }
     }
 
-    /// Number of different strangers that got its messages and requests. It is an estimate (linear counting), whose
-    /// error is a few percent.
+    /// Estimates how many distinct strangers received a message or request. Uses linear counting, which is accurate to
+    /// a few percent.
     #[must_use]
     #[expect(
         clippy::cast_possible_truncation,
@@ -99,14 +101,14 @@ impl SenderCounts {
         estimate.min(self.messages + self.requests)
     }
 
-    /// The one address of a remote domain that causes at least three quarters of its counts, if there is one.
+    /// Returns the JID responsible for at least three quarters of a remote domain's activity, if any.
     #[must_use]
     pub fn main_address(&self) -> Option<&str> {
         let is_ahead = self.lead > 0 && 2 * self.lead >= self.stanzas + self.all_excesses();
         (is_ahead && !self.leader.is_empty()).then_some(self.leader.as_str())
     }
 
-    /// The reason to warn of the sender, if there is one.
+    /// Returns the reason this sender warrants a warning, if any.
     #[must_use]
     pub fn suspicion(&self) -> Option<Suspicion> {
         let (messages_min, excesses_min) = match self.kind {
@@ -127,7 +129,7 @@ impl SenderCounts {
         self.excesses.values().sum()
     }
 
-    /// Rank among other senders: a greater one is worse.
+    /// Returns a sort key that is greater for worse offenders.
     pub(super) fn weight(&self) -> (bool, u64) {
         let weight = self.stanzas + 10 * (self.strangers() + self.all_excesses());
         (self.suspicion().is_some(), weight)
@@ -153,7 +155,7 @@ impl SenderCounts {
         *self.excesses.entry(limit.to_owned()).or_default() += 1;
     }
 
-    /// Notes the address that has caused a count.
+    /// Casts a vote for `sender` as the domain's dominant JID.
     pub(super) fn vote(&mut self, sender: &Jid) {
         if self.kind == SenderKind::Domain {
             let is_kept = sender.local().is_some() && sender.bare_str().len() <= ADDRESS_BYTES_MAX;
@@ -172,7 +174,7 @@ impl SenderCounts {
         self.lead = self.lead.abs_diff(votes);
     }
 
-    /// Adds the counts of another period or node.
+    /// Merges in the counters from another period or node.
     pub(super) fn add(&mut self, other: &Self) {
         self.stanzas += other.stanzas;
         self.messages += other.messages;
@@ -187,7 +189,7 @@ impl SenderCounts {
     }
 }
 
-/// A hash that is the same on all nodes and in all versions: FNV-1a, mixed further for its high bits.
+/// Computes a hash that is stable across nodes and versions: FNV-1a, with extra mixing for the high bits.
 fn hash(text: &str) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     let mix = |hash: u64| (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -228,7 +230,7 @@ mod tests {
             (Domain, 1, 1_000, 0, Some(Suspicion::ManyMessages)),
             (Domain, 0, 0, 50, Some(Suspicion::Excesses)),
             (Account, 0, 0, 500, Some(Suspicion::Excesses)),
-            // A colleague, a bot with alerts, a partner's domain, and the first start of a gateway.
+            // A colleague, an alerting bot, a partner's domain, and a gateway starting for the first time.
             (Account, 50, 20, 100, None),
             (Account, 1, 5_000, 0, None),
             (Domain, 60, 10, 20, None),

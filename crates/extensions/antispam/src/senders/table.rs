@@ -1,4 +1,4 @@
-//! The table of senders of one node. It has a fixed size, and forgets counts after an hour.
+//! A node's bounded table of sender counters, which expire after an hour.
 
 use std::{
     collections::HashMap,
@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 
 use super::{SenderCounts, SenderKind};
 
-/// Length of a period in seconds. The table has the current period and the one before it.
+/// Length of a counting period. The table keeps the current and the previous period.
 const PERIOD_SECONDS: u64 = 1800;
-/// Number of parts with a lock of their own.
+/// Number of independently locked shards.
 const SHARDS: u8 = 16;
-/// Maximum number of origins in a part. The whole table takes about 5 MB when it is full.
+/// Maximum number of origins per shard. A full table uses about 5 MB.
 const SHARD_ORIGINS_MAX: usize = 256;
 
-/// Counts by origin.
+/// Counters keyed by origin.
 pub(super) struct Table {
     shards: Vec<Mutex<HashMap<String, Entry>>>,
     hasher: RandomState,
@@ -25,7 +25,7 @@ pub(super) struct Table {
 }
 
 struct Entry {
-    /// Number of the period of `current`.
+    /// Index of the period that `current` covers.
     period: u64,
     current: SenderCounts,
     previous: Option<Box<SenderCounts>>,
@@ -40,7 +40,7 @@ impl Table {
         }
     }
 
-    /// Changes the current counts of an origin.
+    /// Updates an origin's counters for the current period.
     pub(super) fn change(&self, origin: &str, kind: SenderKind, now: Instant, change: impl FnOnce(&mut SenderCounts)) {
         let period = self.period(now);
         let [byte, ..] = self.hasher.hash_one(origin).to_le_bytes();
@@ -53,6 +53,7 @@ impl Table {
             }
             return change(&mut entry.current);
         }
+
         if shard.len() >= SHARD_ORIGINS_MAX {
             remove_lighter_half(&mut shard, period);
         }
@@ -65,7 +66,7 @@ impl Table {
         shard.insert(origin.to_owned(), entry);
     }
 
-    /// The recent counts of all origins, in no order.
+    /// Returns the recent counters for all origins, in arbitrary order.
     pub(super) fn list(&self, now: Instant) -> Vec<SenderCounts> {
         let (period, mut all) = (self.period(now), Vec::new());
         for shard in &self.shards {
@@ -79,7 +80,8 @@ impl Table {
     }
 }
 
-/// Makes room. The busiest origins stay however many others come, and a new one has time to gather counts.
+/// Evicts the less active half of a shard. The busiest origins survive any number of newcomers, and each newcomer has
+/// time to accumulate counts before the next eviction.
 fn remove_lighter_half(shard: &mut HashMap<String, Entry>, period: u64) {
     let mut entries: Vec<_> = shard.drain().collect();
     entries.sort_by_cached_key(|(_, entry)| entry.recent(period).map(|counts| counts.weight()));
@@ -87,10 +89,10 @@ fn remove_lighter_half(shard: &mut HashMap<String, Entry>, period: u64) {
 }
 
 impl Entry {
-    /// Counts of this period and the one before it; `None` if all are older.
+    /// Sums the counters for `period` and the one before it. Returns `None` if the entry has expired.
     fn recent(&self, period: u64) -> Option<SenderCounts> {
         let mut sum = (self.period + 1 >= period).then(|| self.current.clone())?;
-        if let Some(previous) = self.previous.as_ref().filter(|_| self.period >= period) {
+        if self.period >= period && let Some(previous) = &self.previous {
             sum.add(previous);
         }
         Some(sum)

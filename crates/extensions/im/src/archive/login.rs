@@ -1,4 +1,4 @@
-//! XEP-0386: clients that learn the state of their archive when they bind a resource.
+//! XEP-0386: Bind 2. Reports the archive's state to a client as part of resource binding.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::time::timeout;
 use super::archive_of;
 use crate::ArchiveSettings;
 
-/// Time for which a login waits for the archive. Clients can ask for it later.
+/// Maximum time a login waits for archive metadata. After a timeout, the client can still request it separately.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns `<metadata/>` for a client that has just bound its resource.
 ///
-/// A client that also switches copies of messages on reads the others from the archive (§4.2). So these do not come as
-/// offline messages as well.
+/// A client that also enables carbons fetches missed messages from the archive (§4.2), so those are not delivered again
+/// as offline messages.
 pub(super) async fn bound(
     settings: &ArchiveSettings,
     cx: &Context,
@@ -25,16 +25,17 @@ pub(super) async fn bound(
     request: &Element,
 ) -> Option<Element> {
     let ends = timeout(TIMEOUT, ends(settings, cx, session, request)).await;
-    let ends = ends.unwrap_or_else(|_| Err(StorageError::timed_out("the archive was not read within 2 seconds")));
+    let ends = ends.unwrap_or_else(|_| Err(StorageError::timed_out("failed to read the archive within 2 seconds")));
     match ends {
         Ok(ends) => Some(Archive::metadata(cx, ends)),
         Err(error) => {
-            tracing::warn!(target: "archive", %error, "could not tell a client the state of its archive");
+            tracing::warn!(target: "archive", %error, "failed to read archive metadata during login");
             None
         }
     }
 }
 
+/// Looks up the archive's first and last IDs, and suppresses offline delivery of messages the client will fetch itself.
 async fn ends(
     settings: &ArchiveSettings,
     cx: &Context,
@@ -51,8 +52,8 @@ async fn ends(
     }) = ends
         && request.find("enable", ns::CARBONS).is_some()
     {
-        // It asks for what came after the last message that it knows. Earlier ones, which no client has acknowledged,
-        // it would never get.
+        // The client only queries for messages after the last one it knows. Earlier messages that no client has acked
+        // must still be delivered, or it would never see them.
         let first = last_delivered.map_or(0, |known| known.raw() + 1);
         session.leave_to_archive(LogId::from_raw(first)..=last);
     }

@@ -1,16 +1,15 @@
-//! XEP-0313: Message Archive Management. Users read the messages that their account has received and sent.
+//! XEP-0313: Message Archive Management (MAM). Lets users retrieve the messages their account has sent and received.
 //!
-//! The message log is the archive. The router writes the messages.
+//! The archive is backed by the message log, which the router writes. This module decides which messages to archive and
+//! dispatches MAM requests to its submodules:
 //!
-//! | to find | look in |
-//! |---|---|
-//! | which messages are archived, and requests | this file |
-//! | reading a page; full-text search (XEP-0431) | `query`; `search` |
-//! | a user's own choice (XEP-0441) | `preferences` |
-//! | clients that read the archive at their login (XEP-0386) | `login` |
-//! | retracted messages (XEP-0424) | `retraction` |
-//! | limits in bytes, and the part of strangers | `quota` |
-//! | archives of chat rooms | `rooms` |
+//! - `query`: paginated queries
+//! - `search`: full-text search (XEP-0431)
+//! - `preferences`: per-user archiving preferences (XEP-0441)
+//! - `login`: archive metadata for Bind 2 (XEP-0386)
+//! - `retraction`: tombstones for retracted messages (XEP-0424)
+//! - `quota`: size quotas, including a separate one for strangers
+//! - `rooms`: room archives
 
 mod login;
 mod preferences;
@@ -39,12 +38,12 @@ pub use rooms::RoomArchives;
 
 use crate::{ArchiveSettings, LiveSettings};
 
-/// The archives of all accounts.
+/// The MAM feature for account archives.
 pub(crate) struct Archives {
     settings: LiveSettings,
     quotas: Arc<Quotas>,
     retractions: Arc<Retractions>,
-    /// Pages that are being read, of accounts and of rooms.
+    /// Limits concurrent page reads across both account and room archives.
     reads: base::limits::Budget<String>,
 }
 
@@ -172,7 +171,7 @@ impl router::Archive for Archives {
     }
 }
 
-/// Whether somebody is in the account's roster, or is the account itself.
+/// Returns whether `other` is in the account's roster or is the account itself.
 fn is_contact(account: &Account, other: &Jid) -> bool {
     let bare = other.bare_str();
     let share = account.share(bare);
@@ -185,7 +184,7 @@ fn is_contact(account: &Account, other: &Jid) -> bool {
             .is_some_and(|profile| profile.contacts().get(bare).is_some_and(is_listed))
 }
 
-/// The archive of an account or room. `message_of` returns the message of a row as clients get it.
+/// Creates a reader for an account or room archive. `message_of` converts a row to the message sent to clients.
 fn archive_of<'a>(
     settings: &ArchiveSettings,
     owner: LogOwner,
@@ -199,19 +198,20 @@ fn archive_of<'a>(
     }
 }
 
-/// Maximum number of messages in a page for this session: a quarter of its inbox.
+/// Returns the maximum page size for `session`, capped at a quarter of its inbox capacity.
 fn page_max(settings: &ArchiveSettings, session: &Session) -> u32 {
     let space = u32::try_from(session.inbox.capacity() / 4).unwrap_or(u32::MAX);
     settings.page_messages.min(space)
 }
 
-/// Sends the client a page of its archive. First it must take most of what it got before, so that there is room.
+/// Sends the client a page of its archive, after waiting for its inbox to drain enough to hold the results.
 async fn query(settings: &ArchiveSettings, request: &Request, account: &Account) -> Answer {
     let Some(session) = &request.sender else {
         return Err(Condition::ServiceUnavailable.into());
     };
     let permit = session.inbox.reserve_answer(request.stanza.size()).await;
     let _permit = permit.ok_or_else(too_slow)?;
+
     let message_of = |row: &StoredMessage| {
         read_message(account, row).inspect(|message| request.cx.tracer().trace_fetched(session, message, row.id))
     };
@@ -221,6 +221,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     if !session.takes_messages() {
         session.note_archive_read(page.undelivered);
     }
+
     for result in page.results {
         let result = result.from(account.jid.clone()).to(session.jid.clone());
         request.cx.send_to_session(session, result);
@@ -228,21 +229,21 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     Ok(Some(page.end))
 }
 
-/// Error for a client that asks faster than it takes the answers.
+/// Returns the error for a client that sends queries faster than it reads the results.
 fn too_slow() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "the client must read the earlier stanzas first",
+        "the client must read pending stanzas first",
     )
     .of_type(ErrorType::Wait)
 }
 
-/// The message of a row. Its ID in the archive is beside it.
+/// Parses a stored message. The archive ID is omitted because the enclosing `<result/>` carries it.
 fn read_message(account: &Account, row: &StoredMessage) -> Option<Stanza> {
     let mut message = Stanza::parse(&row.stanza)
-        .inspect_err(|error| tracing::error!(target: "archive", id = %row.id, ?error, "a stored message is damaged"))
+        .inspect_err(|error| tracing::error!(target: "archive", id = %row.id, ?error, "failed to parse stored message"))
         .ok()?;
-    // An imported message may have the ID of the account's old server.
+    // An imported message may still carry a stanza ID from the account's previous server.
     stanza_id::strip(&mut message, &account.jid);
     Some(message)
 }

@@ -9,9 +9,9 @@ use protocol::{
 use router::{Account, Answer, Request};
 use storage::{ArchivePreferences, ArchiveRule};
 
-/// Maximum number of addresses on both lists.
+/// Maximum number of JIDs in the `always` and `never` lists combined.
 const ADDRESSES_MAX: usize = 1000;
-/// Size of these addresses in bytes.
+/// Maximum total size of the listed JIDs.
 const ADDRESSES_BYTES_MAX: usize = 64 * 1024;
 
 const RULES: [(ArchiveRule, DefaultRule); 3] = [
@@ -20,10 +20,10 @@ const RULES: [(ArchiveRule, DefaultRule); 3] = [
     (ArchiveRule::Roster, DefaultRule::Roster),
 ];
 
-/// Returns the user's choice. `default` is the rule of this server.
+/// Returns the user's preferences, falling back to the server-wide `default` rule.
 pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRule) -> Answer {
     let profile = account.profile(request.cx.storage()).await;
-    let profile = profile.map_err(|error| request.cx.unavailable("reading the preferences of an archive", &error))?;
+    let profile = profile.map_err(|error| request.cx.unavailable("reading archive preferences", &error))?;
     let preferences = profile.archive().as_deref().cloned();
     let preferences = preferences.unwrap_or_else(|| ArchivePreferences {
         default,
@@ -32,7 +32,7 @@ pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRu
     Ok(Some(written(&preferences).to_element()))
 }
 
-/// Replaces the user's choice, and returns the new one.
+/// Replaces the user's preferences and returns them as stored.
 pub(super) async fn set(request: &Request, account: &Account) -> Answer {
     let parsed = Preferences::parse(&request.payload)?;
     let addresses = || parsed.always.iter().chain(&parsed.never);
@@ -40,9 +40,10 @@ pub(super) async fn set(request: &Request, account: &Account) -> Answer {
     if addresses().count() > ADDRESSES_MAX || bytes > ADDRESSES_BYTES_MAX {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "the lists have too many addresses; there is room for 1000",
+            "too many JIDs in the lists; the maximum is 1000",
         ));
     }
+
     let rule = RULES.iter().find(|(_, default)| *default == parsed.default);
     let list = |addresses: &[Jid]| addresses.iter().map(Jid::to_string).collect();
     let preferences = ArchivePreferences {
@@ -53,11 +54,11 @@ pub(super) async fn set(request: &Request, account: &Account) -> Answer {
     let answer = written(&preferences).to_element();
     match account.set_archive_preferences(request.cx.storage(), preferences).await {
         Ok(()) => Ok(Some(answer)),
-        Err(error) => Err(request.cx.unavailable("storing the preferences of an archive", &error)),
+        Err(error) => Err(request.cx.unavailable("storing archive preferences", &error)),
     }
 }
 
-/// Preferences as clients get them.
+/// Converts stored preferences to their protocol representation, skipping invalid JIDs.
 fn written(preferences: &ArchivePreferences) -> Preferences {
     let rule = RULES.iter().find(|(rule, _)| *rule == preferences.default);
     let list = |addresses: &BTreeSet<String>| {

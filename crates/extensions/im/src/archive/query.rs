@@ -1,7 +1,8 @@
-//! Queries of archives (XEP-0313 §4, §5). Accounts have archives, and rooms do.
+//! Paginated queries against account and room archives (XEP-0313 §4, §5).
 //!
-//! The caller decides who may read an archive, and sends the results. This file reads the pages. A page lacks
-//! no message that anybody has already received: see `Context::complete_log`. Searches for words are in `search`.
+//! The caller is responsible for authorization and for sending the results. Full-text search lives in `search`.
+//!
+//! Invariant: a page never skips a message that has already been delivered to anyone (see `Context::complete_log`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,26 +22,25 @@ use storage::{
 
 use super::{Archives, search::Search};
 
-/// Messages in a page if the client does not say how many it wants.
+/// Page size, in messages, when the client does not specify one.
 const PAGE_DEFAULT: u32 = 50;
-/// Size of the messages in a page, in bytes. The last one may exceed it. So a page fits into any inbox that is nearly
-/// empty.
+/// Soft limit on the size of a page, chosen so that it fits in any nearly empty inbox. The last message may exceed it.
 const PAGE_BYTES_MAX: usize = INBOX_BYTES_OWN / 2;
-/// Rows of one database query.
+/// Maximum number of rows fetched per database query.
 pub(super) const CHUNK_ROWS: usize = 64;
-/// Messages that a client may ask for by their IDs.
+/// Maximum number of messages that a query may request by ID.
 const IDS_MAX: usize = 50;
-/// Messages that are counted for a client. With more, the answer has no number.
+/// Largest result count reported to a client. For larger result sets, the response omits the count.
 const COUNTED_MAX: u32 = 1000;
 
-/// Pages that are read at the same time, so that they do not need too much memory.
+/// Maximum number of concurrent page reads, which bounds memory use.
 const READS_MAX: usize = 8;
-/// Those of them for one origin.
+/// Maximum number of concurrent page reads for one account or remote domain.
 const READS_SHARE: usize = 4;
 
 pub(crate) const READS: Limit = Limit {
     name: "archive_reads",
-    subject: "Pages of archives that are read at the same time",
+    subject: "Concurrent archive page reads",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(READS_MAX)),
@@ -49,52 +49,52 @@ pub(crate) const READS: Limit = Limit {
     excess: "The query waits.",
 };
 
-/// Creates the budget of [`READS`].
+/// Creates the budget that enforces [`READS`].
 pub(super) fn reads() -> Budget<String> {
     Budget::new(&READS, READS_MAX, READS_SHARE)
 }
 
-/// Archive of an account or a room.
+/// Read access to an account's or room's archive.
 pub(super) struct Archive<'a> {
-    /// The account or room.
     pub(super) owner: LogOwner,
     /// Maximum number of messages in a page.
     pub(super) page_max: u32,
-    /// Returns the text of a message, for searches by words (XEP-0431); `None` if they are switched off.
+    /// Extracts a message's text for full-text search (XEP-0431). `None` if search is disabled.
     pub(super) text_of: Option<TextOf>,
-    /// Returns the message of a row as clients get it; `None` leaves it out.
+    /// Converts a row to the message sent to clients, or returns `None` to skip the row.
     pub(super) message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 }
 
-/// Answer to a query.
+/// One page of query results.
 #[derive(Debug)]
 pub(super) struct ArchivePage {
-    /// Stanzas with one result each, in the order in which the client wants them. They have no addresses yet.
+    /// One stanza per result, in the requested order. The caller sets `from` and `to`.
     pub(super) results: Vec<Stanza>,
-    /// Messages among them that still wait for their owner.
+    /// IDs of the results that have not yet been delivered to the archive's owner.
     pub(super) undelivered: Vec<LogId>,
-    /// `<fin/>`, for the answer after the results.
+    /// The `<fin/>` payload for the IQ response that follows the results.
     pub(super) end: Element,
 }
 
-/// Part of an archive that a query asks for.
+/// The range, direction and page size that a query selects.
 struct Selection {
     filter: ArchiveFilter,
+    /// The end of the range at which reading starts.
     end: PageEnd,
     max: usize,
-    /// Whether the client has asked for the first or the last page, and not for one beside a known message.
+    /// Whether the client requested the first or last page, as opposed to paging on from a known message.
     is_first: bool,
 }
 
-/// The next messages, in the order in which they are read.
+/// The rows from one database query, in paging order.
 pub(super) struct Chunk {
     pub(super) rows: Vec<StoredMessage>,
-    /// The message after which others may follow.
+    /// Cursor for the next chunk, or `None` if there are no more rows.
     pub(super) last: Option<LogId>,
 }
 
 impl Chunk {
-    /// Takes a page from this end.
+    /// Reorders `page` so that the rows closest to `end` come first.
     pub(super) fn new(page: LogPage, end: PageEnd) -> Self {
         let LogPage { mut rows, next } = page;
         if end == PageEnd::Newest {
@@ -104,7 +104,7 @@ impl Chunk {
     }
 }
 
-/// Messages of a page, in the order in which they are read.
+/// Accumulates a page's rows in paging order, up to the count and size limits.
 #[derive(Default)]
 struct Rows {
     rows: Vec<StoredMessage>,
@@ -112,7 +112,7 @@ struct Rows {
 }
 
 impl Rows {
-    /// Adds a message. Returns false if there is no room for it.
+    /// Appends `row`, or returns `false` if the page is full.
     fn add(&mut self, row: StoredMessage, max: usize) -> bool {
         let has_space = self.rows.len() < max && self.bytes < PAGE_BYTES_MAX;
         if has_space {
@@ -124,11 +124,11 @@ impl Rows {
 }
 
 impl Archive<'_> {
-    /// Answers a query of `reader`, which is the payload of an IQ of type `set`.
+    /// Runs the query in `payload`, taken from an IQ set, on behalf of `reader`.
     ///
     /// # Errors
-    /// `item-not-found` if the archive does not have a message that the query names. Others if the query is not valid,
-    /// or the database does not answer.
+    /// Returns `item-not-found` if the query refers to a message that is not in the archive. Also fails if the query is
+    /// invalid or the database is unavailable.
     pub(super) async fn query(
         &self,
         cx: &Context,
@@ -143,12 +143,14 @@ impl Archive<'_> {
             .reads
             .take(cx.trust_policy().origin(reader).to_owned(), 1)
             .await;
+
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {
             let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
             return Ok(self.page(log.clock(), &query, &[], count == Some(0), false, count));
         }
+
         let (mut rows, is_complete) = match (query.ids.is_empty(), &query.text) {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
             (true, Some(text)) => {
@@ -160,8 +162,9 @@ impl Archive<'_> {
         if selection.end == PageEnd::Newest {
             rows.reverse();
         }
+
         let is_first = selection.is_first && (is_complete || selection.end == PageEnd::Oldest);
-        // Clients read the number from the page with which they begin. Counting would slow all others down.
+        // Clients only use the count from the first page they fetch, so avoid the cost of counting on later pages.
         let count = match (selection.is_first, is_complete) {
             (true, true) => u32::try_from(rows.len()).ok(),
             (true, false) => self.count(log, &query, &selection).await.map_err(unavailable)?,
@@ -170,16 +173,16 @@ impl Archive<'_> {
         Ok(self.page(log.clock(), &query, &rows, is_complete, is_first, count))
     }
 
-    /// IDs of the first and the last message; `None` if the archive is empty.
+    /// Returns the IDs of the first and last messages, or `None` if the archive is empty.
     ///
     /// # Errors
-    /// If the database does not answer.
+    /// Fails if the database is unavailable.
     pub(super) async fn ends(&self, cx: &Context) -> Result<Option<storage::ArchiveEnds>, StorageError> {
         cx.complete_log().await?;
         cx.storage().log().archive_ends(self.owner).await
     }
 
-    /// `<metadata/>`, from [`Self::ends`].
+    /// Builds the `<metadata/>` element from the result of [`Self::ends`].
     pub(super) fn metadata(cx: &Context, ends: Option<storage::ArchiveEnds>) -> Element {
         let clock = cx.storage().clock();
         let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), clock.time_of(id))));
@@ -189,7 +192,7 @@ impl Archive<'_> {
         mam::metadata(ends)
     }
 
-    /// Reads the conditions of a query.
+    /// Resolves a query's filters and paging parameters to a range in the message log.
     async fn select(&self, cx: &Context, query: &Query) -> Result<Selection, StanzaError> {
         let clock = cx.storage().clock();
         let mut filter = ArchiveFilter {
@@ -202,6 +205,7 @@ impl Archive<'_> {
             peer: query.with.as_ref().map(|with| with.bare_str().to_owned()),
             peer_resource: query.with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
+
         let (max, start) = match &query.page {
             Some(page) => (page.max, page.start.clone()),
             None => (None, PageStart::First),
@@ -214,10 +218,11 @@ impl Archive<'_> {
             PageStart::Index(_) => {
                 return Err(StanzaError::with_text(
                     Condition::FeatureNotImplemented,
-                    "the archive has no pages by number; use after or before",
+                    "paging by index is not supported; use after or before",
                 ));
             }
         };
+
         for id in [&query.after_id, &page_after].into_iter().flatten() {
             filter.after = filter.after.max(Some(self.find(cx, id).await?.id));
         }
@@ -233,7 +238,7 @@ impl Archive<'_> {
         })
     }
 
-    /// The message with this ID.
+    /// Looks up an archived message by ID.
     async fn find(&self, cx: &Context, id: &str) -> Result<StoredMessage, StanzaError> {
         let id = id.parse::<LogId>().map_err(|_| not_found())?;
         let row = cx.storage().log().get(self.owner, id).await;
@@ -241,7 +246,7 @@ impl Archive<'_> {
         row.filter(|row| row.is_archived).ok_or_else(not_found)
     }
 
-    /// Reads a page. Also returns whether there are no more messages in that direction.
+    /// Reads a page, returning its rows and whether it is the last page in that direction.
     async fn read(
         &self,
         cx: &Context,
@@ -251,7 +256,7 @@ impl Archive<'_> {
         let (log, blocklist) = (cx.storage().log(), cx.blocklist());
         let (mut filter, mut page) = (selection.filter.clone(), Rows::default());
         loop {
-            // One more than fits, to see whether there are more.
+            // Fetch one extra row to find out whether another page follows.
             let missing = CHUNK_ROWS.min(selection.max + 1 - page.rows.len());
             let chunk = match &mut search {
                 Some(search) => self.search(log, &filter, selection.end, search, missing).await?,
@@ -270,7 +275,7 @@ impl Archive<'_> {
         }
     }
 
-    /// Reads the next messages of an archive.
+    /// Reads up to `wanted` matching rows, starting from `end`.
     pub(super) async fn chunk(
         &self,
         log: &Log,
@@ -283,7 +288,7 @@ impl Archive<'_> {
         Ok(Chunk::new(page, end))
     }
 
-    /// Reads messages by their IDs.
+    /// Reads the messages that the query lists by ID, returning the rows and whether all matches fit in the page.
     async fn read_ids(
         &self,
         cx: &Context,
@@ -293,17 +298,19 @@ impl Archive<'_> {
         if query.ids.len() > IDS_MAX {
             return Err(StanzaError::with_text(
                 Condition::PolicyViolation,
-                "ask for at most 50 messages by their ids",
+                "at most 50 messages can be requested by ID",
             ));
         }
+
         let ids = query.ids.iter().map(|id| id.parse::<LogId>().map_err(|_| not_found()));
         let ids = ids.collect::<Result<BTreeSet<_>, _>>()?;
         let mut ids: Vec<LogId> = ids.into_iter().collect();
         if selection.end == PageEnd::Newest {
             ids.reverse();
         }
+
         let (mut page, mut is_complete) = (Rows::default(), true);
-        // All are read, even if the page is full, because each one must exist.
+        // Keep reading after the page is full, because every requested ID must exist.
         while !ids.is_empty() {
             let found = cx.storage().log().get_page(self.owner, &ids).await;
             let (found, rest) = found.map_err(|error| cx.unavailable("reading an archive", &error))?;
@@ -319,7 +326,8 @@ impl Archive<'_> {
         Ok((page.rows, is_complete))
     }
 
-    /// Counts the messages of a query (XEP-0059 §2.7). Large numbers and searches are left out, because that takes long.
+    /// Counts the matching messages (XEP-0059 §2.7). Returns `None` for ID queries, and for searches and large result
+    /// sets, which are too slow to count.
     async fn count(&self, log: &Log, query: &Query, selection: &Selection) -> Result<Option<u32>, StorageError> {
         if query.text.is_some() || !query.ids.is_empty() {
             return Ok(None);
@@ -328,7 +336,8 @@ impl Archive<'_> {
         Ok(Some(counted.await?).filter(|counted| *counted <= COUNTED_MAX))
     }
 
-    /// Makes the answer from the messages of a page, oldest first. `is_first`: no matching message is before them.
+    /// Builds the response from `rows`, which must be ordered oldest first. `is_first` means that no matching message
+    /// precedes them.
     fn page(
         &self,
         clock: &ServerClock,
@@ -369,10 +378,9 @@ impl Archive<'_> {
 }
 
 fn not_found() -> StanzaError {
-    StanzaError::with_text(Condition::ItemNotFound, "the archive does not have that message")
+    StanzaError::with_text(Condition::ItemNotFound, "message not found in the archive")
 }
 
-/// Whether a message meets the conditions.
 fn matches(filter: &ArchiveFilter, row: &StoredMessage) -> bool {
     filter.after.is_none_or(|after| row.id > after)
         && filter.before.is_none_or(|before| row.id < before)

@@ -1,8 +1,8 @@
-//! Limits of archives in bytes. Strangers have a part of their own, and one origin a quarter of that.
+//! Archive size quotas. Messages from strangers have a separate quota, of which one origin may use a quarter.
 //!
-//! Nothing is refused: the oldest messages make room. An archive is measured whenever it has grown by a small part of its
-//! limit, so a flood cannot fill the disk before somebody looks. What a message contains does not matter. The server cannot
-//! tell encrypted content from useless one, and anybody can add a body.
+//! Quotas never reject a message; the oldest messages are deleted instead. An archive is measured and trimmed each time
+//! it grows by a small fraction of its quota, so a flood cannot fill the disk between checks. All messages count
+//! regardless of content, because the server cannot distinguish ciphertext from junk and any sender can add a body.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -14,18 +14,18 @@ use storage::{LogOwner, StorageError, StoredMessage};
 
 use crate::LiveSettings;
 
-/// Number of origins that fill the strangers' part together.
+/// Number of origins it takes to exhaust the stranger quota.
 const ORIGINS: usize = 4;
-/// Number of measurements while as many bytes arrive as the limit allows.
+/// Number of times an archive is checked while it grows by one full quota.
 const MEASUREMENTS: u64 = 32;
-/// Number of archives whose growth is remembered. The others are measured at their next message.
+/// Maximum number of archives whose growth is tracked. An untracked archive is checked when its next message arrives.
 const ARCHIVES_MAX: usize = 100_000;
-/// Archives of accounts that are measured at the same time, and as many of rooms.
+/// Maximum number of concurrent trims. Applies separately to account archives and room archives.
 const TRIMS_MAX: usize = 4;
 
 pub(crate) const ACCOUNT_BYTES: Limit = Limit {
     name: "archive_bytes",
-    subject: "Messages in the archive of an account",
+    subject: "Messages in an account's archive",
     unit: Unit::Bytes,
     bounds: &[
         ("account and contacts", Bound::Property("archive.max_bytes")),
@@ -35,12 +35,12 @@ pub(crate) const ACCOUNT_BYTES: Limit = Limit {
             Bound::PartOf("archive.stranger_bytes", ORIGINS),
         ),
     ],
-    excess: "The oldest messages of those who have too many are deleted.",
+    excess: "The oldest messages from senders over their quota are deleted.",
 };
 
 pub(crate) const ROOM_BYTES: Limit = Limit {
     name: "archive_room_bytes",
-    subject: "Messages in the archive of a room",
+    subject: "Messages in a room's archive",
     unit: Unit::Bytes,
     bounds: &[
         (
@@ -49,16 +49,16 @@ pub(crate) const ROOM_BYTES: Limit = Limit {
         ),
         ("all other occupants", Bound::Property("archive.room_stranger_bytes")),
         (
-            "those of one remote domain",
+            "occupants from one remote domain",
             Bound::PartOf("archive.room_stranger_bytes", ORIGINS),
         ),
     ],
-    excess: "The oldest messages of those who have too many are deleted.",
+    excess: "The oldest messages from senders over their quota are deleted.",
 };
 
 pub(crate) const COMPLIANCE_BYTES: Limit = Limit {
     name: "archive_compliance_bytes",
-    subject: "Messages of strangers in the compliance archive of a host",
+    subject: "Messages from strangers in a host's compliance archive",
     unit: Unit::Bytes,
     bounds: &[
         (
@@ -70,26 +70,26 @@ pub(crate) const COMPLIANCE_BYTES: Limit = Limit {
             Bound::PartOf("archive.compliance_stranger_bytes", ORIGINS),
         ),
     ],
-    excess: "The oldest messages of those who have too many are deleted, unless the host has a legal hold.",
+    excess: "The oldest messages from senders over their quota are deleted, unless the host has a legal hold.",
 };
 
 pub(crate) const TRIMS: Limit = Limit {
     name: "archive_trims",
-    subject: "Archives of accounts that are measured at the same time, and as many of rooms",
+    subject: "Concurrent archive size checks, counted separately for accounts and rooms",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(TRIMS_MAX))],
-    excess: "The archive waits.",
+    excess: "The check waits.",
 };
 
-/// Keeps archives within their limits.
+/// Tracks archive growth and trims archives that exceed their quota.
 pub(super) struct Quotas {
     settings: LiveSettings,
     growth: Mutex<HashMap<Part, Growth>>,
-    /// By [`Part::is_strangers`]. A whole archive takes long to measure, and floods must not wait for that.
+    /// Keyed by [`Part::is_strangers`], so that trimming a flood never waits behind slow checks of entire archives.
     trims: Budget<bool>,
 }
 
-/// The messages of strangers in an archive, or all others.
+/// The subset of an archive that one quota covers: either the messages from strangers or all the rest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Part {
     owner: LogOwner,
@@ -97,8 +97,9 @@ struct Part {
 }
 
 struct Growth {
-    /// Bytes since the last measurement began.
+    /// Bytes added since the last check started.
     bytes: u64,
+    /// Whether a trim task is running for this partition.
     has_task: bool,
 }
 
@@ -111,7 +112,8 @@ impl Quotas {
         })
     }
 
-    /// Counts a new message of this size. `account` is the bare JID of the owner, if that is an account.
+    /// Records a newly archived message and starts a background trim if one is due. `account` is the owner's bare JID
+    /// for account archives.
     pub(super) fn add(
         self: &Arc<Self>,
         cx: &Context,
@@ -125,18 +127,20 @@ impl Quotas {
         if !self.count(part, StoredMessage::archived_bytes(bytes), max_bytes) {
             return;
         }
+
         let (quotas, context, account) = (Arc::clone(self), cx.clone(), account.cloned());
         cx.spawn(async move {
             while let Some(max_bytes) = quotas.begin_trim(part) {
                 let _permit = quotas.trims.take(is_strangers, 1).await;
                 if let Err(error) = trim(&context, part, account.as_ref(), max_bytes).await {
-                    tracing::warn!(target: "archive", %error, "could not limit the size of an archive; retrying when it grows");
+                    tracing::warn!(target: "archive", %error, "failed to trim archive; will retry when it grows");
                 }
             }
         });
     }
 
-    /// Limit of a part; `None` if it has none. Strangers never get more than a quarter of what the others get.
+    /// Returns the partition's quota, or `None` if it is unlimited. The stranger quota is capped at a quarter of the
+    /// main quota.
     fn max_bytes(&self, part: Part) -> Option<u64> {
         let settings = self.settings.load();
         let archive = &settings.archive;
@@ -152,7 +156,7 @@ impl Quotas {
         }
     }
 
-    /// Adds to the growth of a part. Returns whether the caller has to start a task for it.
+    /// Adds `bytes` to the partition's growth. Returns `true` if the caller must spawn a trim task.
     fn count(&self, part: Part, bytes: u64, max_bytes: u64) -> bool {
         let mut all = self.growth.lock();
         if all.len() >= ARCHIVES_MAX {
@@ -167,7 +171,7 @@ impl Quotas {
         growth.is_due(max_bytes) && !std::mem::replace(&mut growth.has_task, true)
     }
 
-    /// Returns the limit of a part that has to be measured. Otherwise its task ends.
+    /// Returns the partition's quota if a trim is due. On `None`, the calling task must exit.
     fn begin_trim(&self, part: Part) -> Option<u64> {
         let mut all = self.growth.lock();
         let growth = all.get_mut(&part)?;
@@ -186,7 +190,7 @@ impl Growth {
     }
 }
 
-/// Deletes what a part has too much.
+/// Deletes the partition's oldest messages until it fits in `max_bytes`.
 async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
     let log = cx.storage().log();
     let limit = match part.owner {
@@ -201,6 +205,7 @@ async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -
         }
         return Ok(());
     }
+
     let account = match account {
         Some(account) => cx.find_account(account).await?,
         None => None,
@@ -208,10 +213,10 @@ async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -
     if let Some(account) = &account {
         account.profile(cx.storage()).await?;
     }
-    // The first messages of somebody who has become a contact belong to the user's history.
+    // Once a stranger becomes a contact, their earlier messages count as part of the user's regular history.
     let is_known = |peer: &str| {
         let parties = account.as_ref().zip(peer.parse::<Jid>().ok());
-        // A room of this server is known, but not the occupants who write through it.
+        // A local room is trusted, but that trust does not extend to the occupants who send messages through it.
         parties.is_some_and(|(account, peer)| {
             cx.trust_policy().trust_of_server(&peer).is_stranger()
                 && !cx.trust_policy().trust(account, &peer).is_stranger()

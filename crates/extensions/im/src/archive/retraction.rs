@@ -1,7 +1,8 @@
-//! XEP-0424: Message Retraction. In the archive, a retracted message is replaced by a note that it was there.
+//! XEP-0424: Message Retraction. Replaces retracted messages in the archive with tombstones.
 //!
-//! The sender's archive and the recipient's are separate. So each account looks for the message in its own. Retractions
-//! are archived, too, so they need no queue that could be full: one task for each account reads them from there.
+//! The sender and the recipient have separate archives, so a retraction is applied to each independently. Retractions
+//! are themselves archived, and one task per account reads them back from there, which avoids a queue that could
+//! overflow.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -14,14 +15,14 @@ use protocol::{Stanza, ns, xep::retraction};
 use router::{Account, Context};
 use storage::{ArchiveFilter, Conversation, Log, LogDirection, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
 
-/// Rows of one database query.
+/// Maximum number of rows fetched per database query.
 const PAGE_ROWS: u32 = 100;
-/// Accounts whose retractions are applied at the same time.
+/// Maximum number of accounts whose retractions are applied concurrently.
 const RUNNING_MAX: usize = 4;
 
 pub(crate) const RUNNING: Limit = Limit {
     name: "archive_retractions",
-    subject: "Archives in which retractions are applied at the same time",
+    subject: "Archives in which retractions are applied concurrently",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(RUNNING_MAX)),
@@ -30,18 +31,18 @@ pub(crate) const RUNNING: Limit = Limit {
     excess: "The retraction waits.",
 };
 
-/// Retractions that are not applied yet.
+/// Tracks archived retractions until they have been applied.
 pub(super) struct Retractions {
-    /// Has an entry for each archive with a task, and in it the retractions that the task has not begun.
+    /// One entry per archive with a running task. The value covers the retractions that the task has yet to pick up.
     waiting: Mutex<HashMap<LogOwner, Option<Range>>>,
     running: Budget<String>,
 }
 
-/// Rows of an archive among which are retractions.
+/// An inclusive range of archive rows to scan for retractions.
 struct Range {
     first: LogId,
     last: LogId,
-    /// Origin of the first one.
+    /// Origin of the first retraction, which the work is charged to.
     origin: String,
 }
 
@@ -53,11 +54,12 @@ impl Retractions {
         })
     }
 
-    /// If a newly archived message is a retraction, replaces the message that it retracts. That happens in a task.
+    /// If the newly archived `message` is a retraction, schedules a background task to replace its target.
     pub(super) fn add(self: &Arc<Self>, cx: &Context, account: &Account, message: &Stanza, row: LogId) {
         if retraction::find(message).is_none() {
             return;
         }
+
         let owner = account.id.into();
         let new = Range {
             first: row,
@@ -75,17 +77,18 @@ impl Retractions {
                 return;
             }
         }
+
         let (retractions, context) = (Arc::clone(self), cx.clone());
         cx.spawn(async move {
             while let Some(range) = retractions.next(owner) {
                 if let Err(error) = retractions.apply_all(&context, owner, &range).await {
-                    tracing::warn!(target: "archive", %error, "could not read retractions; their messages stay in the archive");
+                    tracing::warn!(target: "archive", %error, "failed to read retractions; the retracted messages remain in the archive");
                 }
             }
         });
     }
 
-    /// Takes the retractions of an archive. If there are none, its task ends.
+    /// Takes the archive's pending range. On `None`, the calling task must exit.
     fn next(&self, owner: LogOwner) -> Option<Range> {
         let mut waiting = self.waiting.lock();
         let range = waiting.get_mut(&owner)?.take();
@@ -96,7 +99,7 @@ impl Retractions {
     }
 
     async fn apply_all(&self, cx: &Context, owner: LogOwner, range: &Range) -> Result<(), StorageError> {
-        // Another node may still write a retracted message.
+        // Another node may still be writing the message that is being retracted.
         cx.complete_log().await?;
         let log = cx.storage().log();
         let mut filter = ArchiveFilter {
@@ -108,11 +111,12 @@ impl Retractions {
             let _permit = self.running.take(range.origin.clone(), 1).await;
             let page = log.archived_page(owner, &filter, PageEnd::Oldest, PAGE_ROWS).await?;
             for row in &page.rows {
-                // The first attempt fails if old messages of the conversation are being deleted.
+                // Retry once: the first attempt fails if it races with the deletion of old messages in the
+                // conversation.
                 if apply(log, row, range.last).await.is_err()
                     && let Err(error) = apply(log, row, range.last).await
                 {
-                    tracing::warn!(target: "archive", %error, "could not replace a retracted message");
+                    tracing::warn!(target: "archive", %error, "failed to replace retracted message");
                 }
             }
             filter.after = page.next;
@@ -121,7 +125,7 @@ impl Retractions {
     }
 }
 
-/// Replaces the message that this row retracts, if it is a retraction. All rows before `end` are written.
+/// If `row` is a retraction, replaces its target with a tombstone. All rows before `end` must already be written.
 async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), StorageError> {
     let Ok(message) = Stanza::parse(&row.stanza) else {
         return Ok(());
@@ -129,6 +133,7 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
     let Some(target) = retraction::retracted_id(&message) else {
         return Ok(());
     };
+
     let conversation = Conversation {
         owner: row.owner,
         peer: &row.peer,
@@ -141,6 +146,7 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
     else {
         return Ok(());
     };
+
     let original = Stanza::parse(&found.stanza).ok();
     if let Some(original) = original.filter(|original| !is_tombstone(original)) {
         let mut bytes = Vec::new();
@@ -150,23 +156,22 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
     Ok(())
 }
 
-/// Whether a message has been replaced already.
 fn is_tombstone(message: &Stanza) -> bool {
     message.children.iter().all(|child| child.name() == "retracted")
 }
 
-/// Name of an archived message; empty if it has no ID.
+/// Returns an archived message's lookup key, or an empty string if the message has no ID.
 fn name_of(row: &StoredMessage) -> String {
     let message = Stanza::parse(&row.stanza).ok();
     let named = message.and_then(|message| Some(name(row, &message, message.id.as_deref()?)));
     named.unwrap_or_default()
 }
 
-/// Name of the message with this ID that has the same author as the message in this row.
+/// Returns the lookup key for the message with `id`, scoped to the author of `row`.
 fn name(row: &StoredMessage, message: &Stanza, id: &str) -> String {
     match row.direction {
         LogDirection::Sent => format!("sent\0{id}"),
-        // The occupants of a room have one bare JID.
+        // All occupants share the room's bare JID, so include the nickname.
         LogDirection::Received if message.has("x", ns::MUC_USER) => format!("occupant\0{}\0{id}", row.peer_resource),
         LogDirection::Received => format!("received\0{id}"),
     }

@@ -1,4 +1,4 @@
-//! Archives of chat rooms. The rooms decide who may read them (`extensions/muc/src/lookups.rs`).
+//! Room archives. Each room authorizes queries before they get here (see `extensions/muc/src/lookups.rs`).
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,34 +19,34 @@ use tokio::time::timeout;
 use super::{Quotas, archive_of, page_max, too_slow};
 use crate::LiveSettings;
 
-/// Messages in a page for a client at another node or server. There it is not known how many it can take.
+/// Maximum page size for a client on another node or a remote server, whose inbox capacity is unknown.
 const REMOTE_PAGE_MAX: u32 = 100;
-/// Time for which an answer waits until the client has taken the stanzas before it. On a slow connection that may be the
-/// answers of many rooms.
+/// Maximum time to wait for the client to read earlier stanzas. On a slow connection, that backlog may include results
+/// from many rooms.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Size of the queries from other nodes and servers that are being answered or wait for their client, in bytes. A session
-/// on this node has a limit of its own.
+/// Maximum total size of running and waiting queries from other nodes and remote servers. Local sessions have their own
+/// limit.
 const QUERY_BYTES_MAX: usize = 16 << 20;
-/// Memory for the task of one query, in bytes.
+/// Estimated memory overhead of a query's task.
 const TASK_BYTES: usize = 1024;
-/// Number of these queries that read their page at the same time. A page can have a megabyte.
+/// Maximum number of concurrent page reads for non-local clients. A page can be as large as a megabyte.
 const READS_MAX: usize = 16;
 
 pub(crate) const REMOTE_QUERIES: Limit = Limit {
     name: "archive_remote_queries",
-    subject: "Waiting queries from other nodes and servers for the archives of rooms",
+    subject: "Pending room archive queries from other nodes and remote servers",
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(QUERY_BYTES_MAX)),
         ("account or remote domain", Bound::Fixed(QUERY_BYTES_MAX / 8)),
     ],
-    excess: "The query is refused.",
+    excess: "The query is rejected.",
 };
 
 pub(crate) const REMOTE_READS: Limit = Limit {
     name: "archive_remote_reads",
-    subject: "Pages of the archives of rooms that are sent to other nodes and servers at the same time",
+    subject: "Room archive pages sent concurrently to other nodes and remote servers",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(READS_MAX)),
@@ -55,7 +55,7 @@ pub(crate) const REMOTE_READS: Limit = Limit {
     excess: "The query waits.",
 };
 
-/// Answers queries for the messages of rooms.
+/// Serves MAM queries for rooms and enforces their archive quotas.
 pub struct RoomArchives {
     settings: LiveSettings,
     quotas: Arc<Quotas>,
@@ -64,7 +64,7 @@ pub struct RoomArchives {
 }
 
 impl RoomArchives {
-    /// Uses the settings of the users' archives.
+    /// Creates the handler. Room archives share their settings with account archives.
     #[must_use]
     pub fn new(settings: &LiveSettings) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl RoomArchive for RoomArchives {
     }
 }
 
-/// Sends the results of a query, and returns the content of the answer.
+/// Sends the query's results and returns the payload for the IQ response.
 async fn answer(
     archives: &RoomArchives,
     cx: &Context,
@@ -116,12 +116,14 @@ async fn answer(
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.local_sessions(client);
     let session = sessions.iter().find(|session| session.jid == *client);
-    // Each query has a task of its own, so the permits also limit their number. Kept until the results are on their way.
+
+    // Each query runs in its own task, so these permits also bound the number of tasks. They are held until the results
+    // have been sent.
     let (_inbox_permit, _query_permit, _answer_permit, _reading_permit);
     archive.page_max = match session {
         Some(session) => {
             _inbox_permit = wait_for_client(session, query).await?;
-            // Otherwise a client could log in again and again, and leave many queries each time.
+            // Prevent a client from piling up queries by repeatedly logging in, querying and disconnecting.
             let has_moved = || cx.node_of(client).is_some_and(|node| node != cx.node());
             if session.has_ended() && !has_moved() {
                 return Err(Condition::RecipientUnavailable.into());
@@ -148,9 +150,10 @@ async fn answer(
             settings.page_messages.min(REMOTE_PAGE_MAX)
         }
     };
+
     match (payload.name(), query.kind == Kind::Iq(IqType::Set)) {
         ("query", true) => {
-            // Parsed only now: many queries may wait, and an element takes far more memory than its XML.
+            // Parse as late as possible: many queries may be waiting, and an element tree is far larger than its XML.
             let payload = payload.to_element();
             check_addresses(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
@@ -171,29 +174,29 @@ async fn answer(
 fn too_many_queries() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
-        "too many clients read archives now; try again later",
+        "too many concurrent archive queries; try again later",
     )
     .of_type(ErrorType::Wait)
 }
 
-/// XEP-0313 §4.1: only people who see the real addresses may select messages by them.
+/// Rejects a `with` filter unless the requester is allowed to see real JIDs (XEP-0313 §4.1).
 fn check_addresses(room: &ArchivedRoom, payload: &Element) -> Result<(), StanzaError> {
     if !room.shows_addresses && Query::parse(payload)?.with.is_some() {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "the addresses of the people in this room are hidden; search without the field with",
+            "this room hides its occupants' JIDs; search without the 'with' field",
         ));
     }
     Ok(())
 }
 
-/// Waits until the client of a session on this node has room for the results.
+/// Waits until a local session's inbox has space for the results.
 async fn wait_for_client<'a>(session: &'a Session, query: &Stanza) -> Result<InboxPermit<'a>, StanzaError> {
     let permit = timeout(CLIENT_TIMEOUT, session.inbox.reserve_answer(query.size())).await;
     permit.ok().flatten().ok_or_else(too_slow)
 }
 
-/// The message of a row, with the real address of its sender if the client may know it (§6.1.2).
+/// Converts a row to a message, adding the sender's real JID if the client is allowed to see it (XEP-0313 §6.1.2).
 fn message(room: &ArchivedRoom, row: &StoredMessage) -> Option<Stanza> {
     let mut message = archived_message(row)?;
     message.to = None;

@@ -1,4 +1,4 @@
-//! Searches for words in an archive (XEP-0431). The next messages are read one by one, then the full-text index is used.
+//! XEP-0431: Full Text Search in MAM. A search starts with a bounded linear scan, then switches to the full-text index.
 
 use protocol::{Condition, ErrorType, StanzaError};
 use router::Context;
@@ -6,24 +6,24 @@ use storage::{ArchiveFilter, Log, PageEnd, SearchedWords, StorageError, StoredMe
 
 use super::query::{Archive, CHUNK_ROWS, Chunk};
 
-/// Messages that are added to the full-text index before a search.
+/// Maximum number of messages to add to the full-text index before a search.
 const INDEXED_MAX: u64 = 5000;
-/// Bytes of the messages that a search reads before it uses the full-text index. Frequent words are found there at once.
-/// The index returns all messages with a word before it returns the first ones.
+/// Number of bytes to scan before switching to the index. Scanning finds common words quickly, whereas the index has to
+/// collect every match before it can return the first.
 const SCANNED_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes that a shorter message counts for. So the number of these messages is limited, too.
+/// Minimum cost charged per scanned message, which also bounds the number of messages scanned.
 const SCANNED_BYTES_MIN: usize = 1024;
 
-/// A search for words.
+/// The state of a search in progress.
 pub(super) struct Search {
     words: SearchedWords,
     text_of: TextOf,
-    /// Bytes that are still read before the index is used.
+    /// Bytes left to scan before switching to the index.
     unscanned_bytes: usize,
 }
 
 impl Search {
-    /// Keeps the messages that have the words. Those beyond the limit are left to the index.
+    /// Filters `chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
     fn scan(&mut self, chunk: &mut Chunk) {
         let scanned = chunk.rows.iter().take_while(|row| {
             let has_space = self.unscanned_bytes > 0;
@@ -45,12 +45,13 @@ impl Search {
 }
 
 impl Archive<'_> {
-    /// Adds new messages to the full-text index, and begins a search.
+    /// Brings the full-text index up to date and starts a search. Fails with a temporary error if the index is too far
+    /// behind.
     pub(super) async fn begin_search(&self, cx: &Context, text: &str) -> Result<Search, StanzaError> {
         let Some(text_of) = self.text_of else {
             return Err(StanzaError::with_text(
                 Condition::FeatureNotImplemented,
-                "this server does not search for words",
+                "full-text search is disabled on this server",
             ));
         };
         let indexed = cx.storage().log().index_words(text_of, INDEXED_MAX).await;
@@ -62,13 +63,13 @@ impl Archive<'_> {
             }),
             false => Err(StanzaError::with_text(
                 Condition::ResourceConstraint,
-                "the server still reads the messages for searches; try again later",
+                "the search index is still being built; try again later",
             )
             .of_type(ErrorType::Wait)),
         }
     }
 
-    /// Reads the next messages that have certain words.
+    /// Reads the next chunk of messages that match `search`.
     pub(super) async fn search(
         &self,
         log: &Log,
@@ -81,7 +82,7 @@ impl Archive<'_> {
             let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
             let page = log.search(self.owner, filter, &search.words, end, limit).await?;
             let mut chunk = Chunk::new(page, end);
-            // The index has only the beginnings of long words.
+            // The index truncates long words, so it can return false positives.
             search.retain_found(&mut chunk.rows);
             return Ok(chunk);
         }
@@ -123,7 +124,7 @@ mod tests {
             assert_eq!(
                 chunk.last,
                 Some(LogId::from_raw(expected)),
-                "the index has the next one"
+                "the next message should be left to the index"
             );
             assert_eq!(search.unscanned_bytes, 0);
         }

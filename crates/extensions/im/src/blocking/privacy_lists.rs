@@ -1,6 +1,8 @@
-//! XEP-0016: Privacy Lists, for clients that do not know the blocking command yet. One list has the addresses of
-//! the block list (XEP-0191 §5). Two more are built in: a session activates them to become invisible, and visible again
-//! (XEP-0126 §3.1, §3.3). The block list holds in any case. Every other rule is refused.
+//! XEP-0016: Privacy Lists, as a compatibility layer for clients that do not support the blocking command.
+//!
+//! Only three lists exist. One mirrors the blocklist (XEP-0191 §5), and a session activates the other two to become
+//! invisible or visible again (XEP-0126 §3.1, §3.3). The blocklist applies whichever list is active. All other rules
+//! are rejected.
 
 use std::collections::BTreeSet;
 
@@ -19,16 +21,16 @@ use crate::{
     errors,
 };
 
-/// Name of the list. Psi has always used this one.
+/// Name of the list that mirrors the blocklist. This is the name that Psi has always used.
 const LIST: &str = "blocked";
 
 /// Name of the list that hides a session's presence.
 const INVISIBLE: &str = "invisible";
 
-/// Name of the list that shows it again.
+/// Name of the list that makes a session visible again.
 const VISIBLE: &str = "visible";
 
-/// Flag of sessions that use privacy lists, and so get their changes (§2.2).
+/// Session flag: the client uses privacy lists and therefore receives list pushes (§2.2).
 const INTERESTED: &str = ns::PRIVACY_LISTS;
 
 pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
@@ -71,12 +73,12 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
         PrivacyRequest::SetDefault(None) if blocked.is_empty() => Ok(None),
         PrivacyRequest::SetDefault(None) => Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "blocked addresses are always blocked; remove them from the list instead",
+            "the blocklist cannot be disabled; remove JIDs from the list instead",
         )),
     }
 }
 
-/// Tells a session that uses privacy lists that the block list has changed.
+/// Notifies `session` of a blocklist change if it uses privacy lists.
 pub(super) fn push_to(session: &Session) {
     if session.has_flag(INTERESTED) {
         let change = Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST));
@@ -84,7 +86,7 @@ pub(super) fn push_to(session: &Session) {
     }
 }
 
-/// Hides or shows the presence of the session that has sent the request.
+/// Hides or reveals the requesting session's presence.
 async fn set_invisible(request: &Request, is_invisible: bool) -> Answer {
     let session = request.sender.as_ref().ok_or_else(unsupported)?;
     if session.set_invisible(is_invisible)
@@ -106,7 +108,7 @@ fn presence_list(list: &str, action: &str) -> Element {
     element("query").child(list)
 }
 
-/// Whether a list hides the user's presence from everybody, and does nothing else.
+/// Returns whether the only effect of `rules` is to hide the user's presence from everyone.
 fn is_invisible_list(rules: &[Rule]) -> bool {
     let Some((first, later)) = rules.split_first() else {
         return false;
@@ -122,7 +124,7 @@ fn blocked(account: &Account) -> BTreeSet<String> {
     })
 }
 
-/// An empty list does not exist (§2.1).
+/// Checks that `name` refers to the blocklist. An empty list is treated as nonexistent (§2.1).
 fn check_exists(name: &str, blocked: &BTreeSet<String>) -> Result<(), StanzaError> {
     if name == LIST && !blocked.is_empty() {
         return Ok(());
@@ -130,7 +132,8 @@ fn check_exists(name: &str, blocked: &BTreeSet<String>) -> Result<(), StanzaErro
     Err(Condition::ItemNotFound.into())
 }
 
-/// The built-in list is named only while it is active: clients would offer to edit it.
+/// Builds the response that enumerates the lists. The invisible list appears only while it is active, because clients
+/// would offer to edit it.
 fn names(blocked: &BTreeSet<String>, is_invisible: bool) -> Element {
     let has_list = !blocked.is_empty();
     let children = [
@@ -157,7 +160,7 @@ fn list(blocked: &BTreeSet<String>) -> Element {
     Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST).children_from(items))
 }
 
-/// The addresses that a list blocks, if it does nothing else. At its end it may allow everybody else.
+/// Returns the JIDs that `rules` block. Fails on any other kind of rule, except for a trailing allow-all.
 fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
     rules.pop_if(|last| !last.is_block && last.others == Others::All);
     let blocked = rules.into_iter().map(|rule| match rule.others {
@@ -170,12 +173,12 @@ fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
 fn unsupported() -> StanzaError {
     StanzaError::with_text(
         Condition::FeatureNotImplemented,
-        "this server has three privacy lists: blocked can only block addresses; as the active list, invisible \
-         hides your presence from everybody, and visible shows it again",
+        "only three privacy lists are supported: 'blocked' can only block JIDs, activating 'invisible' hides your \
+         presence from everyone, and activating 'visible' shows it again",
     )
 }
 
-/// Makes the block list equal to these addresses.
+/// Replaces the contents of the blocklist with `wanted`.
 async fn replace(
     feature: &Blocking,
     request: &Request,

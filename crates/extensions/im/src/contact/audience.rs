@@ -1,4 +1,4 @@
-//! Accounts that see each other's presence, and sending presence to them. Shared by several features of RFC 6121.
+//! Presence visibility checks and presence delivery, shared by the RFC 6121 features.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -7,17 +7,17 @@ use router::{Account, Context, Delivery, Profile, Session};
 
 use crate::VcardAudience;
 
-/// A copy for one contact costs this part of its bytes against the sender's rate limit. So a usual presence to 5,000
-/// contacts costs as much as sending 200 KB, and stops nobody.
+/// Each broadcast copy is charged to the sender's rate limit at its size divided by this value. A typical presence sent
+/// to 5,000 contacts then costs about 200 KB, which is too little to throttle the sender.
 const COPY_COST_DIVISOR: usize = 16;
 
-/// Whether `other` may see the presence of `account`. An account sees its own.
+/// Returns whether `other` may see the account's presence. An account can always see its own.
 pub(crate) fn may_see(account: &Account, other: &Jid) -> bool {
     let is_blocked = || account.loaded().is_none_or(|profile| profile.blocked().matches(other));
     other.bare_str() == account.jid.as_str() || (account.may_be_seen_by(other.bare_str()) && !is_blocked())
 }
 
-/// Whether `reader` may read the account's vCard, apart from block lists.
+/// Returns whether `reader` may read the account's vCard. Does not check blocklists.
 pub(crate) fn may_read_vcard(account: &Account, audience: VcardAudience, reader: &Jid) -> bool {
     let reader = reader.bare_str();
     let is_contact = || {
@@ -28,7 +28,7 @@ pub(crate) fn may_read_vcard(account: &Account, audience: VcardAudience, reader:
     audience == VcardAudience::Everybody || reader == account.jid.as_str() || is_contact()
 }
 
-/// The account's available sessions on this node.
+/// Returns the account's available sessions on this node.
 pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
     let sessions = cx.local_sessions(account);
     sessions
@@ -37,31 +37,31 @@ pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
         .collect()
 }
 
-/// Whether other accounts see an available resource of the account.
+/// Returns whether the account has an available resource that is visible to other accounts.
 pub(crate) fn is_shown(cx: &Context, account: &Jid) -> bool {
     cx.resources(account).iter().any(|resource| resource.is_shown())
 }
 
-/// Like [`is_shown`], for one viewer. An account sees its own invisible sessions.
+/// Like [`is_shown`], but for a specific viewer. An account can see its own invisible sessions.
 pub(crate) fn is_shown_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
     cx.resources(account)
         .iter()
         .any(|resource| resource.is_shown_to(viewer))
 }
 
-/// Sends a session's presence to the contacts who may see it (RFC 6121 §4.2.2), each by its bare JID.
+/// Sends a session's presence to the bare JID of every contact allowed to see it (RFC 6121 §4.2.2).
 pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Stanza) {
     let watchers = cx.watchers(&session.account);
     session.add_cost(copies_cost(presence, watchers.len()));
     cx.broadcast_presence(presence, watchers).await;
 }
 
-/// Cost of sending a presence to this number of contacts, in bytes.
+/// Returns the rate limit cost, in bytes, of sending `presence` to `copies` contacts.
 pub(crate) fn copies_cost(presence: &Stanza, copies: usize) -> usize {
     presence.size() * copies / COPY_COST_DIVISOR
 }
 
-/// Name of the feature that answers probes between nodes.
+/// Name of the feature that handles presence probes between nodes.
 pub(crate) const PRESENCE: &str = "presence";
 
 /// Sends the presence of the account's available sessions to `to`.
@@ -69,7 +69,7 @@ pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
     cx.send_to_account_nodes(PRESENCE, &account.jid, probe(to)).await;
 }
 
-/// Like [`show`], for the sessions of this node.
+/// This node's part of [`show`].
 pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
     for session in available(cx, &account.jid) {
         if let Some(presence) = presence_for(&session, to) {
@@ -78,7 +78,7 @@ pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
     }
 }
 
-/// The presence of a session for a viewer. An invisible session has it only for its own account.
+/// Returns the session's presence as seen by `viewer`. Only its own account can see an invisible session.
 fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
     match viewer.bare_str() == session.account.jid.as_str() {
         true => session.presence(),
@@ -86,10 +86,10 @@ fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
     }
 }
 
-/// Sends unavailable presence of the account's available sessions to `to`, who has just lost access to it.
+/// Sends unavailable presence from each of the account's available sessions to `to`, who may no longer see them.
 ///
-/// Each node sends for its own sessions. That orders the stanza after their earlier presence, and receiving nodes discard
-/// unavailable presence for a session that is available on a different node.
+/// Each node must send on behalf of its own sessions, both to order the stanza after their earlier presence and because
+/// receiving nodes discard unavailable presence for a session that is available on a different node.
 pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
     let request = Stanza::presence(PresenceType::Unavailable).to(to.clone());
     cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
@@ -97,7 +97,7 @@ pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
 
 /// This node's part of [`hide`].
 pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
-    // Another node may have restored the access while the request was in flight.
+    // Another node may have restored access while the request was in flight.
     if may_see(account, to) {
         return;
     }
@@ -123,8 +123,8 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     }
 }
 
-/// Fetches the presence of contacts for a session (RFC 6121 §4.3): from this node's sessions, with one probe from each
-/// other node, and with probes from other servers.
+/// Fetches the presence of `contacts` for a session (RFC 6121 §4.3). Local sessions are read directly, each peer
+/// receives a single probe, and contacts on remote servers are probed individually.
 pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &HashSet<Jid>) {
     for contact in contacts {
         if !cx.hosts().contains(contact.domain()) {
@@ -142,22 +142,22 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
     cx.send_to_nodes(PRESENCE, contacts, &probe(&session.jid));
 }
 
-/// A presence probe without a recipient.
+/// Builds a presence probe with no recipient.
 pub(crate) fn probe(from: &Jid) -> Stanza {
     Stanza::presence(PresenceType::Probe).from(from.clone())
 }
 
-/// The same presence for another recipient.
+/// Returns a copy of `presence` addressed to `to`.
 pub(crate) fn addressed(presence: &Stanza, to: &Jid) -> Stanza {
     presence.clone().to(to.clone())
 }
 
-/// Unavailable presence of a session, without a status.
+/// Builds an unavailable presence from `session`, with no status text.
 pub(crate) fn unavailable(session: &Jid) -> Stanza {
     Stanza::presence(PresenceType::Unavailable).from(session.clone())
 }
 
-/// Sends a session a stanza that is not stored. If the session has ended, the stanza is dropped.
+/// Delivers a stanza without storing it. The stanza is dropped if the session has ended.
 pub(crate) fn send_to_session(session: &Session, stanza: Stanza) {
     if session.inbox.push(Delivery::new(stanza)).is_err() {
         base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();

@@ -1,4 +1,4 @@
-//! Contacts: code shared by the features of RFC 6121 (roster, subscription, presence) and blocking.
+//! Contact handling shared by the RFC 6121 features (roster, subscription, presence) and blocking.
 
 pub(crate) mod audience;
 pub(crate) mod push;
@@ -13,7 +13,8 @@ use storage::{ListQuota, RosterItem};
 use crate::RosterSettings;
 pub(crate) use state::{Outcome, SharedContactRule, State};
 
-/// Ends the subscriptions and requests between an account and a contact that leaves its roster (RFC 6121 §2.5.2).
+/// Cancels subscriptions and pending requests in both directions when a contact is removed from the roster (RFC 6121
+/// §2.5.2).
 pub(crate) async fn end_subscriptions(cx: &Context, account: &Account, contact: &Jid, before: State) {
     if before.from && !account.share(contact.as_str()).from {
         audience::hide(cx, account, contact).await;
@@ -28,7 +29,7 @@ pub(crate) async fn end_subscriptions(cx: &Context, account: &Account, contact: 
     }
 }
 
-/// Returns an error if the roster is full and does not have this contact.
+/// Returns an error if adding `contact` would exceed the roster size limit.
 pub(crate) fn check_roster_limit(
     account: &Account,
     contact: &Jid,
@@ -42,11 +43,12 @@ pub(crate) fn check_roster_limit(
     }
     Err(StanzaError::with_text(
         Condition::PolicyViolation,
-        format!("the roster has {} contacts, which is the maximum", settings.max_items),
+        format!("the roster is full; the maximum is {} contacts", settings.max_items),
     ))
 }
 
-/// Quota of one roster: contacts, and requests of strangers and of known senders. `requests` divides it.
+/// Returns the overall storage quota for a roster, which covers contacts and pending requests from both strangers and
+/// known senders. The `requests` module subdivides it.
 pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
     ListQuota {
         items: settings
@@ -57,7 +59,7 @@ pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
     }
 }
 
-/// Whether an item is only a subscription request from a stranger.
+/// Returns whether `item` exists only to hold a stranger's subscription request.
 pub(crate) fn is_stranger(item: &RosterItem) -> bool {
     !item.listed && item.pending_in.is_some()
 }

@@ -1,4 +1,4 @@
-//! Roster items as clients see them, and the stanzas of roster pushes (RFC 6121 §2.1.6). `push_order` sends them.
+//! Builds client-facing roster items and roster pushes (RFC 6121 §2.1.6). The `push_order` module sends them.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use storage::{RosterEdited, RosterItem, Subscription};
 
 use super::State;
 
-/// Sessions that requested the roster (RFC 6121 §2.2).
+/// Returns the account's local sessions that have requested the roster (RFC 6121 §2.2).
 pub(crate) fn interested(cx: &Context, account: &Account) -> impl Iterator<Item = Arc<Session>> + use<> {
     let sessions = cx.local_sessions(&account.jid);
     sessions.into_iter().filter(|session| session.is_interested())
 }
 
-/// Copy of a push for another session, with its own id.
+/// Copies a push for another session, giving it a fresh ID.
 pub(crate) fn copy_for(push: &Stanza, to: &Jid) -> Stanza {
     Stanza {
         children: push.children.clone(),
@@ -22,7 +22,7 @@ pub(crate) fn copy_for(push: &Stanza, to: &Jid) -> Stanza {
     }
 }
 
-/// The changed item as a client sees it; `None` if a client sees no change.
+/// Returns the item to push for an edit, or `None` if the change is not visible to clients.
 pub(crate) fn change(account: &Account, edited: &RosterEdited) -> Option<Element> {
     let jid = edited.before.as_ref().or(edited.after.as_ref())?.jid.clone();
     let share = account.share(&jid);
@@ -34,8 +34,8 @@ pub(crate) fn change(account: &Account, edited: &RosterEdited) -> Option<Element
     }
 }
 
-/// The item of a contact as a client sees it: the user's own data, and what shared groups add. `None` if the contact is
-/// not in the roster.
+/// Builds a contact's roster item by merging the user's own data with that from shared groups. Returns `None` if the
+/// contact is not in the roster.
 pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Share) -> Option<Element> {
     let own = item.filter(|item| item.listed);
     if own.is_none() && !share.to {
@@ -57,8 +57,8 @@ pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Shar
     Some(element(&shown))
 }
 
-/// Roster version for clients (RFC 6121 §2.6): the version of the user's own roster, and the fingerprint of the shared
-/// groups.
+/// Formats the roster version sent to clients (RFC 6121 §2.6), which combines the personal roster's version with the
+/// shared groups' fingerprint.
 pub(crate) fn version(own: i64, fingerprint: u64) -> String {
     match fingerprint {
         0 => own.to_string(),
@@ -66,11 +66,11 @@ pub(crate) fn version(own: i64, fingerprint: u64) -> String {
     }
 }
 
-/// Roster version of a push after which a client does not know all changes. No client gets updates since this version.
-/// So the client loads the whole roster if its stream ends before the next push.
+/// Placeholder version for a push that does not bring the client fully up to date. It is never accepted as the base for
+/// incremental updates, so a client that disconnects before the next push reloads the full roster.
 pub(crate) const PARTIAL_VERSION: &str = "half-way";
 
-/// Parses a version from [`version`]; `None` if it is invalid.
+/// Parses a string produced by [`version`]. Returns `None` if it is invalid.
 pub(crate) fn read_version(text: &str) -> Option<(i64, u64)> {
     match text.split_once('.') {
         None => Some((text.parse().ok()?, 0)),
@@ -78,19 +78,18 @@ pub(crate) fn read_version(text: &str) -> Option<(i64, u64)> {
     }
 }
 
-/// A roster push of one item to one session.
+/// Builds a roster push for a single item.
 pub(crate) fn item_push(to: &Jid, item: Element, version: &str) -> Stanza {
     let query = Element::new("query", ns::ROSTER).attr("ver", version).child(item);
     new_push(to).child(&query)
 }
 
-/// An empty push to a client, with a random id that others cannot guess.
+/// Builds an empty push with an unguessable ID.
 pub(crate) fn new_push(to: &Jid) -> Stanza {
     let id = format!("{:016x}", u64::from_be_bytes(base::random::bytes()));
     Stanza::iq(IqType::Set).from(to.to_bare()).to(to.clone()).id(&id)
 }
 
-/// `<item/>` of a contact.
 fn element(item: &RosterItem) -> Element {
     Element::new("item", ns::ROSTER)
         .attr("jid", &item.jid)
@@ -105,7 +104,7 @@ fn element(item: &RosterItem) -> Element {
         )
 }
 
-/// `<item/>` of a removed contact.
+/// Builds the `<item/>` that announces a contact's removal.
 pub(crate) fn removed_item(jid: &str) -> Element {
     Element::new("item", ns::ROSTER)
         .attr("jid", jid)

@@ -1,9 +1,11 @@
-//! Changes of contacts, and their pushes in the order of the roster's versions (RFC 6121 §2.1.6, §2.6).
+//! Applies roster edits and pushes them to clients (RFC 6121 §2.1.6, §2.6).
 //!
-//! A client remembers the version of the last push. If pushes overtook each other, it would keep an old state, or miss a
-//! change when it logs in again. So changes and their pushes hold [`Account::push_lock`]. Each node also pushes what
-//! others have changed, and notices of two nodes can arrive in any order. If a version is missing, all changes up to the
-//! new one are read from the database. A notice that comes later is ignored.
+//! Invariant: a session receives pushes in roster version order. Clients remember the version of the last push, so
+//! reordering would leave them with stale state or make them miss a change at their next login.
+//!
+//! Within a node, [`Account::push_lock`] is held from an edit until its push. Each node also pushes the edits announced
+//! by its peers, which can arrive out of order. When a node sees a gap in the versions, it reads the missed changes
+//! from the database and ignores their announcements once they arrive.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,22 +21,23 @@ use super::{
     },
 };
 
-/// Maximum number of missing changes that are pushed together. After more, a client loads the whole roster when it logs
-/// in again.
+/// Maximum number of missed changes to push in one batch. Beyond this, clients reload the full roster at their next
+/// login.
 const MISSING_MAX: usize = 100;
 
-/// A change of a contact that is stored and not pushed yet. It holds the account's push lock. So the holder must push it
-/// before it sends anything that another account may answer.
-#[must_use = "the clients must be told"]
+/// A roster edit that has been stored but not yet pushed. It holds the account's push lock, so the caller must push it
+/// before sending anything that another account might reply to.
+#[must_use = "the edit must be pushed to clients"]
 pub(crate) struct StoredEdit {
     edited: RosterEdited,
+    /// Guards the last roster version pushed to this node's sessions.
     pushed: PushLock,
 }
 
-/// Changes a contact as `decide` says.
+/// Takes the push lock and stores the edit that `decide` returns for the contact's current item.
 ///
 /// # Errors
-/// As [`Account::edit_contact`].
+/// See [`Account::edit_contact`].
 pub(crate) async fn edit(
     cx: &Context,
     account: &Account,
@@ -47,10 +50,10 @@ pub(crate) async fn edit(
     Ok(StoredEdit { edited, pushed })
 }
 
-/// Removes the contact that is stored with this address.
+/// Takes the push lock and removes the contact stored under `address`.
 ///
 /// # Errors
-/// As [`Account::remove_contact`].
+/// See [`Account::remove_contact`].
 pub(crate) async fn remove(cx: &Context, account: &Account, address: &str) -> Result<StoredEdit, StorageError> {
     let pushed = account.push_lock().await;
     let edited = account.remove_contact(cx.storage(), address).await?;
@@ -58,13 +61,13 @@ pub(crate) async fn remove(cx: &Context, account: &Account, address: &str) -> Re
 }
 
 impl StoredEdit {
-    /// The contact's state before the change.
+    /// Returns the subscription state before the edit.
     pub(crate) fn before(&self) -> State {
         State::of(self.edited.before.as_ref())
     }
 
-    /// Like [`Self::push`], for a request of a client. That waits for the push even if clients see no change (RFC 6121
-    /// §2.3.2, §3.1.2).
+    /// Like [`Self::push`], but pushes even if nothing visible changed, because a client that requests an edit waits
+    /// for the push (RFC 6121 §2.3.2, §3.1.2).
     pub(crate) async fn confirm(self, cx: &Context, account: &Account) {
         if change(account, &self.edited).is_none()
             && let Some(item) = &self.edited.after
@@ -75,7 +78,7 @@ impl StoredEdit {
         self.push(cx, account).await;
     }
 
-    /// Pushes the change to all sessions that requested the roster, on all nodes. Returns it.
+    /// Pushes the edit to the interested sessions on all nodes and returns it.
     pub(crate) async fn push(self, cx: &Context, account: &Account) -> RosterEdited {
         let Self { edited, mut pushed } = self;
         if edited.before != edited.after {
@@ -84,7 +87,7 @@ impl StoredEdit {
                 .attr("ver", version(edited.version, account.shared_fingerprint()))
                 .children_from(item.clone());
             push_in_order(cx, account, &mut pushed, edited.version, item).await;
-            // Other nodes learn of every version, also of changes that clients cannot see.
+            // Announce every version to peers, even if the change is not visible to clients.
             cx.send_to_nodes("roster", [&account.jid], &new_push(&account.jid).child(&query));
         }
         edited
@@ -122,7 +125,7 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
 
     if items.len() > MISSING_MAX {
         for session in interested(cx, account) {
-            let text = "the roster has changed a lot; log in again to load it";
+            let text = "too many roster changes; log in again to reload the roster";
             session.close(StreamError::with_text(StreamCondition::Reset, text));
         }
         return;
@@ -132,7 +135,7 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
     }
 }
 
-/// The announced item as this node knows it, because shared groups may have changed here meanwhile.
+/// Rebuilds an announced item from local state where possible, because shared groups may have changed in the meantime.
 fn current_item(account: &Account, announced: &Element, version: i64) -> Element {
     let contacts = account.loaded().map(Profile::contacts);
     match (contacts, announced.get("jid")) {
@@ -147,7 +150,7 @@ fn item_or_removal(account: &Account, jid: &str, item: Option<&RosterItem>) -> E
     item_for_client(jid, item, &account.share(jid)).unwrap_or_else(|| removed_item(jid))
 }
 
-/// A change from the database as a client sees it.
+/// Converts a stored change to the item that is pushed to clients.
 pub(crate) fn changed_item(account: &Account, change: &RosterChange) -> Element {
     match change {
         RosterChange::Put(item) => item_or_removal(account, &item.jid, Some(item)),
@@ -155,7 +158,7 @@ pub(crate) fn changed_item(account: &Account, change: &RosterChange) -> Element 
     }
 }
 
-/// Notes that the client of this session is about to get the roster of this version. The session gets all later changes.
+/// Records that `session` is about to receive the roster at `version`, so that all later changes are pushed to it.
 pub(crate) fn begin(cx: &Context, session: &Session, pushed: &mut Option<i64>, version: i64) {
     let mut others = interested(cx, &session.account).filter(|other| other.generation != session.generation);
     if pushed.is_none() || others.next().is_none() {
@@ -163,8 +166,8 @@ pub(crate) fn begin(cx: &Context, session: &Session, pushed: &mut Option<i64>, v
     }
 }
 
-/// Pushes the change of this version to the sessions of this node, after all earlier ones. `None` is a change that
-/// clients cannot see.
+/// Pushes the change with `version` to local sessions, preceded by any they have missed. `item` is `None` if the change
+/// is not visible to clients.
 async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>, version: i64, item: Option<Element>) {
     if interested(cx, account).next().is_none() {
         *pushed = None;
@@ -179,6 +182,7 @@ async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>
         *pushed = Some(version);
         return;
     }
+
     if let Ok(RosterSince::Changes(changes)) = cx.storage().roster().since(account.id, last).await
         && changes.len() <= MISSING_MAX
     {
@@ -188,7 +192,7 @@ async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>
         }
         return;
     }
-    // The next change tries again.
+    // Catching up failed. Leave `pushed` unchanged so that the next change retries.
     push_text_version(cx, account, item, PARTIAL_VERSION);
 }
 

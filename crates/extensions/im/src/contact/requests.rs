@@ -1,4 +1,4 @@
-//! Quota of the subscription requests that wait for one account's answer. A quarter stays free for local accounts.
+//! Per-account quota for pending subscription requests. A quarter of it is reserved for local senders.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,31 +10,32 @@ use router::{Account, Context, Trust};
 use super::is_stranger;
 use crate::RosterSettings;
 
-/// Divisors of the quota: the part that remote strangers leave free, and the part of one domain.
+/// Divisor for the fraction of the quota that remote strangers cannot use.
 const LOCAL_PART: usize = 4;
+/// Divisor for the fraction of the quota that one remote domain may use.
 const DOMAIN_PART: usize = 5;
-/// A young account finds room only while local strangers have less than this part.
+/// Requests from new accounts are accepted only while local strangers use less than the quota divided by this value.
 const YOUNG_PART: usize = 8;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "roster_requests",
-    subject: "Contact requests of strangers that wait for an answer",
+    subject: "Pending subscription requests from strangers",
     unit: Unit::Count,
     bounds: &[
         ("account", Bound::Property("roster.max_requests")),
         ("remote domain", Bound::PartOf("roster.max_requests", DOMAIN_PART)),
-        ("all young accounts", Bound::PartOf("roster.max_requests", YOUNG_PART)),
+        ("all new accounts", Bound::PartOf("roster.max_requests", YOUNG_PART)),
     ],
-    excess: "The sender gets an error. Remote strangers leave a quarter free for local accounts. Requests of contacts and \
-             trusted senders do not count.",
+    excess: "The sender receives an error. A quarter of the limit is reserved for local accounts. Requests from \
+         contacts and trusted senders do not count.",
 };
 
-/// Senders of the requests for accounts that do not exist.
+/// Tracks subscription requests to nonexistent accounts, so that the quota behaves the same as for real ones.
 #[derive(Default)]
 pub(crate) struct RequestsForNobody(MissingAccounts<HashSet<Jid>>);
 
 impl RequestsForNobody {
-    /// Counts or withdraws a request as a real account would. Returns false if there is no room for it.
+    /// Records or withdraws a request as a real account would. Returns `false` if the quota is exhausted.
     pub(crate) fn receive(&self, cx: &Context, to: &Jid, from: &Jid, kind: PresenceType, max: &RosterSettings) -> bool {
         let nobody = Account::anonymous(to.clone());
         self.0.take(to, from, |waiting| match kind {
@@ -50,7 +51,8 @@ impl RequestsForNobody {
     }
 }
 
-/// Whether an account has room for a request of this bare JID. If not, this notes who is to blame.
+/// Returns whether the account's quota allows a request from the bare JID `from`. If not, reports the origins that
+/// exhausted it.
 pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
     let Some(profile) = account.loaded() else { return true };
     let contacts = profile.contacts();
@@ -58,10 +60,10 @@ pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &R
     contacts.get(from.as_str()).is_some() || fits(cx, account, from, waiting.map(|(jid, _)| jid), settings)
 }
 
-/// Counts a request that has found no room, and returns the error for its sender.
+/// Counts an over-quota request and returns the error for its sender.
 pub(crate) fn refuse() -> StanzaError {
     REQUESTS.count_refusal();
-    let text = "too many contact requests wait for this address; try again later";
+    let text = "the recipient has too many pending contact requests; try again later";
     StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
 }
 
@@ -74,9 +76,10 @@ fn fits<'a>(
 ) -> bool {
     let (trust, max) = (cx.trust_policy().trust(account, from), settings.max_requests);
     if !trust.is_stranger() {
-        // At its first start, a gateway asks for a whole roster.
+        // On first use, a gateway sends requests for an entire roster.
         return waiting.count() < settings.max_items + max;
     }
+
     let (mut local, mut remote) = (0, 0);
     let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
     for other in waiting {
@@ -89,6 +92,7 @@ fn fits<'a>(
             Trust::Trusted | Trust::Contact => {}
         }
     }
+
     let share = max.div_ceil(DOMAIN_PART);
     if domains
         .get(cx.trust_policy().origin(from))

@@ -19,30 +19,30 @@ pub(crate) struct State {
     pub(crate) pre_approved: bool,
 }
 
-/// Handling of a client's subscription stanza to a contact that may be shared by a group.
+/// Determines how a client's subscription stanza is handled when the contact may come from a shared group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SharedContactRule {
-    /// As for any other contact.
+    /// Handle the stanza as for any other contact.
     Normal,
-    /// The account already sees the contact by the group. The server answers `subscribed`, and nothing changes.
+    /// A group already grants the subscription. Reply with `subscribed` and change nothing.
     AlreadySubscribed,
-    /// Refused, because only an administrator can end a subscription from a group.
+    /// Reject the stanza, because only an administrator can cancel a subscription granted by a group.
     Refuse,
 }
 
-/// Result of a subscription stanza.
+/// The result of applying a subscription stanza to a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Outcome {
     /// The new state.
     pub(crate) state: State,
     /// Whether an outbound stanza is routed to the contact, or an inbound one delivered to the account's clients.
     pub(crate) is_routed: bool,
-    /// Whether the server answers an inbound request for the account (§3.1.3, §3.4.2).
+    /// Whether the server approves an inbound request on the account's behalf (§3.1.3, §3.4.2).
     pub(crate) is_auto_approved: bool,
 }
 
 impl State {
-    /// State of a roster item; `None` is an address that is not in the roster.
+    /// Returns the state stored in a roster item. Pass `None` for a JID that is not in the roster.
     pub(crate) fn of(item: Option<&RosterItem>) -> Self {
         item.map_or_else(Self::default, |item| Self {
             to: matches!(item.subscription, Subscription::To | Subscription::Both),
@@ -53,7 +53,7 @@ impl State {
         })
     }
 
-    /// The subscription of the roster item.
+    /// Returns the value for the roster item's `subscription` attribute.
     pub(crate) fn subscription(self) -> Subscription {
         match (self.to, self.from) {
             (false, false) => Subscription::None,
@@ -74,7 +74,7 @@ impl State {
         }
     }
 
-    /// Handling of an outbound stanza of this type, considering shared groups.
+    /// Decides how shared groups affect an outbound stanza of type `kind`.
     pub(crate) fn shared_contact_rule(self, share: &Share, kind: PresenceType) -> SharedContactRule {
         match kind {
             PresenceType::Subscribe if share.to => SharedContactRule::AlreadySubscribed,
@@ -86,7 +86,7 @@ impl State {
         }
     }
 
-    /// The account sends the contact a stanza of this type (A.2).
+    /// Applies an outbound stanza from the account to the contact (A.2).
     pub(crate) fn sent(self, kind: PresenceType) -> Outcome {
         match kind {
             PresenceType::Subscribe => self.routed(Self {
@@ -122,7 +122,7 @@ impl State {
         }
     }
 
-    /// The contact sent the account a stanza of this type (A.3).
+    /// Applies an inbound stanza from the contact to the account (A.3).
     pub(crate) fn received(self, kind: PresenceType) -> Outcome {
         match kind {
             PresenceType::Subscribe if self.from => self.auto_approved(self),
@@ -154,7 +154,7 @@ impl State {
         }
     }
 
-    /// The contact requests a subscription with a valid invitation (XEP-0379 §3.5).
+    /// Applies an inbound subscription request that carries a valid invitation (XEP-0379 §3.5).
     pub(crate) fn received_invited(self) -> Outcome {
         self.auto_approved(Self {
             from: true,
@@ -208,8 +208,8 @@ mod tests {
         }
     }
 
-    /// Each cell: `-` for no change, or the new state; then `!` if the stanza is routed, or `a` if it is approved
-    /// automatically.
+    /// Checks one row of a transition table. Each cell is the new state (or `-` if unchanged), followed by `!` if the
+    /// stanza is routed or `a` if it is approved automatically.
     fn check(kind: PresenceType, change: fn(State, PresenceType) -> Outcome, cells: [&str; 9]) {
         for (name, cell) in STATES.into_iter().zip(cells) {
             let before = state(name);
@@ -223,7 +223,7 @@ mod tests {
                 is_auto_approved: cell.ends_with('a'),
             };
             let actual = change(before, kind);
-            // Pre-approval is not a state of A.1 and has its own test.
+            // Pre-approval is not one of the states in A.1, and is tested separately.
             let actual = Outcome {
                 state: State {
                     pre_approved: false,
@@ -312,7 +312,7 @@ mod tests {
                 is_routed: false,
                 is_auto_approved: true,
             };
-            assert_eq!(asked, expected, "{name}, asked");
+            assert_eq!(asked, expected, "{name}, after the request");
 
             let taken_back = approving.state.sent(Unsubscribed);
             assert_eq!(
@@ -322,7 +322,7 @@ mod tests {
                     is_routed: false,
                     is_auto_approved: false
                 },
-                "{name}, back"
+                "{name}, after cancellation"
             );
         }
         for name in ["F", "F+o", "B"] {

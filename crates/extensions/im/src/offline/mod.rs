@@ -1,4 +1,4 @@
-//! XEP-0160: Offline Messages. Messages that no session takes wait in the account's message log.
+//! XEP-0160: Offline Messages. Messages that no session accepts are queued in the account's message log.
 
 mod parts;
 mod quota;
@@ -17,11 +17,11 @@ use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
 pub(crate) use parts::STORED;
 pub(crate) use quota::Quota;
 
-/// Maximum number of messages that a session gets before it asks for more. Well below the size of its inbox.
+/// Maximum number of messages replayed to a session before it requests more. Well below the inbox capacity.
 const PAGE_ROWS: usize = 200;
-/// Maximum size of these messages in bytes.
+/// Maximum total size of one page of replayed messages.
 const PAGE_BYTES: usize = 1024 * 1024;
-/// Longest pause between two messages to an account whose clients are slow.
+/// Maximum per-message delay imposed on a sender when the recipient's clients are slow to ack.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Stores messages for offline accounts, and replays them when a session becomes available.
@@ -104,8 +104,8 @@ impl MessageStore for Offline {
     }
 }
 
-/// Pause for the sender of a message. It grows when an account's clients acknowledge more slowly than others write, so
-/// that a burst of messages does not fill the quota.
+/// Returns how long to throttle the sender. The delay grows with the recipient's unacked backlog, which keeps a burst
+/// of messages from exhausting the quota.
 fn pause(account: &Account, settings: &OfflineSettings) -> Duration {
     let (used, quarter) = (account.in_flight_usage().rows, settings.max_messages / 4);
     let excess = used.saturating_sub(quarter).min(quarter);
@@ -115,7 +115,7 @@ fn pause(account: &Account, settings: &OfflineSettings) -> Duration {
     }
 }
 
-/// Action for one message.
+/// The action to take for an undelivered message.
 #[derive(Debug, PartialEq, Eq)]
 enum Decision {
     Store,
@@ -124,10 +124,10 @@ enum Decision {
     Drop,
 }
 
-/// Decides by the policy about messages that can be stored (XEP-0160 §3, XEP-0334 §4.2). Of the others, only those with
-/// a text are bounced.
+/// Applies `policy` to a storable message (XEP-0160 §3, XEP-0334 §4.2). Any other message is bounced if it has a body,
+/// and dropped if not.
 fn decide(policy: OfflinePolicy, stanza: &Stanza) -> Decision {
-    // Of the messages of rooms, the router passes on only those that no archive has.
+    // Groupchat messages count as storable, because the router only passes on those that are not in any archive.
     if !should_store(stanza) && stanza.kind != Kind::Message(MessageType::Groupchat) {
         return if stanza.has("body", ns::CLIENT) {
             Decision::Bounce
@@ -143,8 +143,8 @@ fn decide(policy: OfflinePolicy, stanza: &Stanza) -> Decision {
     }
 }
 
-/// Stores, bounces or drops a message that no session takes, and returns its row if it is stored. For an account that
-/// does not exist the sender sees the same result.
+/// Stores, bounces or drops a message that no session accepted, returning its log ID if it was stored. The sender sees
+/// the same outcome whether or not the account exists.
 async fn handle_undelivered(
     feature: &Offline,
     cx: &Context,
@@ -157,6 +157,7 @@ async fn handle_undelivered(
     if matches!(decision, Decision::Bounce | Decision::Drop) || account.is_some_and(|account| account.is_anonymous) {
         cx.tracer().trace(stanza, Step::NotStored);
     }
+
     let has_room = match (decision, account) {
         (Decision::Bounce, _) => return Err(bounce()),
         (Decision::Drop, _) => return drop_message(message.ack_guard),
@@ -168,6 +169,7 @@ async fn handle_undelivered(
     if !has_room && account.is_some() {
         cx.tracer().trace(stanza, Step::QuotaFull);
     }
+
     match account {
         Some(account) if has_room => feature.store(cx, account, message).await,
         _ if has_room || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
@@ -189,7 +191,8 @@ fn bounce() -> StanzaError {
     Condition::ServiceUnavailable.into()
 }
 
-/// Like [`bounce`], for a message that finds no room. A chat room would remove an occupant for the usual error.
+/// Like [`bounce`], but for an over-quota message. Rooms get a different error, because the usual one would make them
+/// kick the occupant.
 fn quota_full(message: &Stanza) -> StanzaError {
     base::metrics::OFFLINE_MESSAGES_BOUNCED.increment();
     let is_of_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
@@ -199,12 +202,11 @@ fn quota_full(message: &Stanza) -> StanzaError {
         true => Condition::ResourceConstraint,
         false => Condition::ServiceUnavailable,
     };
-    StanzaError::with_text(condition, "too many messages wait for this address; try again later")
+    StanzaError::with_text(condition, "the recipient has too many undelivered messages; try again later")
 }
 
 impl Offline {
-    /// Stores a message. Then replays the log, because a session may have become available since the router looked for
-    /// one.
+    /// Stores a message, then triggers a replay in case a session has become available since the router checked.
     async fn store(
         &self,
         cx: &Context,
@@ -218,7 +220,7 @@ impl Offline {
         Ok(Some(row))
     }
 
-    /// Sends the next messages in order, until a page is full.
+    /// Replays up to one page of the messages following `after`, in order.
     async fn send_page(&self, cx: &Context, session: &Session, after: Option<LogId>) -> ReplayEnd {
         let replay = session.begin_replay(after);
         let account = &session.account;
@@ -226,8 +228,9 @@ impl Offline {
             session.replay_done_up_to(&replay, None);
             return ReplayEnd::Complete;
         }
+
         self.quota.forget(account.id);
-        // Half of the inbox stays free for new stanzas.
+        // Leave half of the inbox free for live traffic.
         let page_rows = PAGE_ROWS.min(session.inbox.capacity() / 2).max(1);
         let (mut sent, mut bytes) = (0, 0);
         let mut cursor = LogCursor::starting_after(after);
@@ -262,13 +265,13 @@ impl Offline {
     }
 }
 
-/// Returns rows that were locked and are not sent now.
+/// Unlocks rows that were locked for this page but will not be sent.
 fn unlock_messages(cx: &Context, session: &Session, rows: impl Iterator<Item = (LogId, Option<StoredMessage>)>) {
     let locked: Vec<LogId> = rows.filter_map(|(id, row)| row.map(|_| id)).collect();
     cx.unlock_messages(session, &locked);
 }
 
-/// Notes why rows could not be locked. They stay in the log until the next replay.
+/// Handles a failure to lock rows. The rows stay in the log for the next replay.
 fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
     match error {
         LockError::Later(flush_status) => {
@@ -276,7 +279,7 @@ fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
             ReplayEnd::Later
         }
         LockError::Storage(error) => {
-            tracing::warn!(target: "offline", %error, "could not read offline messages; retrying in 2 s");
+            tracing::warn!(target: "offline", %error, "failed to read offline messages; retrying in 2 s");
             base::metrics::DATABASE_ERRORS.increment();
             ReplayEnd::Failed
         }
@@ -286,14 +289,14 @@ fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
 /// Result of sending one row.
 enum SendResult {
     Sent,
-    /// The message is damaged, its sender is blocked, or the client reads it from the archive.
+    /// The message is corrupt, its sender is blocked, or the client will fetch it from the archive.
     Skipped,
     SessionEnded,
 }
 
 fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult {
     let account = &session.account;
-    // A damaged message stays locked, so that it is not tried again and again.
+    // Leave a corrupt message locked so that it is not retried endlessly.
     let Some(stanza) = read_stored(account, row, cx.storage().clock()) else {
         return SendResult::Skipped;
     };
@@ -311,6 +314,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         session.release_message(row.id);
         return SendResult::Skipped;
     }
+
     note_replayed(session, &stanza);
     match session.inbox.push_stored(Delivery::stored(stanza, row.id)) {
         Ok(()) => {
@@ -324,8 +328,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
     }
 }
 
-/// Whether the sender is blocked. Then the message is not delivered, even if it is older than the block (XEP-0191
-/// §3.3).
+/// Returns whether the account blocks the sender. A block also applies to messages that predate it (XEP-0191 §3.3).
 fn is_from_blocked(cx: &Context, account: &Account, stanza: &Stanza) -> bool {
     let author = cx.trust_policy().author(stanza);
     let mut senders = stanza.from.iter().chain(author.as_deref());

@@ -1,4 +1,4 @@
-//! Parts of an account's quota of stored messages, and who may use how much of each.
+//! Divides an account's offline quota into nested partitions, and determines how much of each a sender may use.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -9,26 +9,27 @@ use storage::{LogUsage, StorageError};
 
 use crate::OfflineSettings;
 
-/// The quota is divided into twentieths.
+/// The full quota. This and the following constants are measured in twentieths of it.
 const WHOLE: u16 = 20;
 const SENDER: u16 = 10;
 const DOMAIN: u16 = 1;
 const REMOTE_STRANGERS: u16 = 5;
 const LOCAL_STRANGERS: u16 = 11;
-/// These two are within the part of the local strangers, and leave some of it free.
+/// This and `RELAYS` are subdivisions of the local stranger partition, and together do not fill it.
 const YOUNG: u16 = 3;
 const RELAYS: u16 = 5;
-/// Messages for everybody in a room find room only in this part, whoever has filled it. Busy rooms leave the rest to
-/// people.
+/// Groupchat messages are accepted only while total usage from all senders is below this level, so that busy rooms
+/// cannot crowd out direct messages.
 const ROOMS: u16 = 5;
-/// Trusted senders have ten times the quota, beside it. A gateway may send a long history at once.
+/// Trusted senders get a separate allowance of ten times the quota, because a gateway may send a long history in one
+/// burst.
 const TRUSTED: u16 = 10 * WHOLE;
 
 const PROPERTY: &str = "offline.quota_messages";
 
 pub(crate) const STORED: Limit = Limit {
     name: "offline_messages",
-    subject: "Messages that wait for a user",
+    subject: "Messages in a user's offline queue",
     unit: Unit::Count,
     bounds: &[
         ("account", Bound::Property(PROPERTY)),
@@ -41,43 +42,44 @@ pub(crate) const STORED: Limit = Limit {
             Bound::PartOf(PROPERTY, (WHOLE / REMOTE_STRANGERS) as usize),
         ),
         (
-            "remote domain or young account",
+            "remote domain or new account",
             Bound::PartOf(PROPERTY, (WHOLE / DOMAIN) as usize),
         ),
     ],
-    excess: "The message is returned, or what offline.policy says. Local strangers together have 55 %, young accounts 15 %. \
-             Messages of rooms find room in the first quarter only. \
-             The last fifth is for contacts only. Trusted senders have ten times the quota, beside it. The bytes of \
-             offline.quota_bytes are divided in the same way.",
+    excess: "The message is bounced, unless offline.policy specifies otherwise. Local strangers may use 55% in total, \
+         and new accounts 15%. Room messages are accepted only while the queue is less than a quarter full. The \
+         last fifth is reserved for contacts. Trusted senders have a separate allowance of ten times the quota. \
+         The same proportions apply to offline.quota_bytes.",
 };
 
-/// Messages that are counted together.
+/// A class of messages whose usage is counted together. One message usually belongs to several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Part {
-    /// Those of trusted senders.
+    /// Messages from trusted senders.
     Trusted,
-    /// All others.
+    /// All other messages, which count against the regular quota.
     Quota,
     RemoteStrangers,
     LocalStrangers,
-    /// Those of local strangers whose accounts are young.
+    /// Messages from local strangers with new accounts.
     Young,
-    /// Those that local rooms and services pass on. Rooms cost nothing, so all count together.
+    /// Messages relayed by local rooms and services. These are pooled because rooms are free to create.
     Relays,
-    /// Those of one sender, by a hash: of a bare JID, or a remote domain.
+    /// Messages from one sender, identified by the hash of a bare JID or remote domain.
     Sender(u64),
 }
 
-/// Room that one message needs.
+/// The quota that one message needs.
 pub(super) struct Demand {
-    /// Address that answers for the message.
+    /// The JID held accountable for the message.
     pub(super) sender: Jid,
     pub(super) trust: Trust,
-    /// Whether a local room or service passes it on. Its part is then that of the room, and not of the sender.
+    /// Whether a local room or service relayed the message, in which case the relay's partition is charged instead of
+    /// the sender's.
     is_relayed: bool,
     /// Size in bytes.
     pub(super) size: u64,
-    /// Its parts, each with the most that this sender may fill it to.
+    /// The partitions to charge, each with the level up to which this sender may fill it.
     pub(super) parts: Vec<(Part, LogUsage)>,
 }
 
@@ -91,6 +93,7 @@ impl Demand {
             is_young || sender.trust == Trust::RemoteStranger,
         );
         let is_of_room = message.kind == Kind::Message(MessageType::Groupchat);
+
         let twentieths = |part| match (part, sender.trust.is_stranger()) {
             (Part::Trusted, _) => TRUSTED,
             (Part::Quota, _) if is_of_room => ROOMS,
@@ -99,13 +102,15 @@ impl Demand {
             (Part::RemoteStrangers, _) => REMOTE_STRANGERS,
             (Part::LocalStrangers, true) => LOCAL_STRANGERS,
             (Part::Young, _) => YOUNG,
-            // The log does not know who has invited. So better known people find room above what the others can fill.
+            // The log does not record who sent a relayed invitation, so give more trusted senders headroom above the
+            // level that the others can reach.
             (Part::Relays, true) if is_cheap => YOUNG,
             (Part::Relays, true) => RELAYS,
             (Part::Sender(_), true) if is_cheap => DOMAIN,
             (Part::Sender(_), true) if is_relayed => RELAYS - DOMAIN,
             (Part::Relays | Part::Sender(_), _) => SENDER,
         };
+
         let parts = parts_of(cx, account, from, is_young).into_iter();
         Self {
             parts: parts.map(|part| (part, of_quota(twentieths(part), settings))).collect(),
@@ -116,18 +121,18 @@ impl Demand {
         }
     }
 
-    /// Whether the message has room in all its parts.
+    /// Returns whether the message fits in all of its partitions.
     pub(super) fn fits(&self, usage: impl Fn(Part) -> LogUsage) -> bool {
         self.full_parts(usage).next().is_none()
     }
 
-    /// Whether the sender is a stranger, and its own share has no room for the message.
+    /// Returns whether the message would put a stranger over their own per-sender quota.
     pub(super) fn exceeds_share(&self, usage: impl Fn(Part) -> LogUsage) -> bool {
         let is_own = |part| matches!(part, Part::Sender(_));
         self.trust.is_stranger() && !self.is_relayed && self.full_parts(usage).any(is_own)
     }
 
-    /// The parts that have no room for the message.
+    /// Returns the partitions that cannot accommodate the message.
     pub(super) fn full_parts(&self, usage: impl Fn(Part) -> LogUsage) -> impl Iterator<Item = Part> {
         let is_full = move |(part, max): &&(Part, LogUsage)| {
             let used = usage(*part);
@@ -145,7 +150,7 @@ fn of_quota(twentieths: u16, settings: &OfflineSettings) -> LogUsage {
     }
 }
 
-/// Whether a stranger with these parts and this usage has more than half of its share. An honest one rarely has.
+/// Returns whether a stranger is using more than half of their per-sender quota, which legitimate senders rarely do.
 pub(super) fn holds_much(parts: &[Part], used: LogUsage, settings: &OfflineSettings) -> bool {
     let share = match parts {
         [.., Part::RemoteStrangers | Part::Young, Part::Sender(_)] => of_quota(DOMAIN, settings),
@@ -155,24 +160,25 @@ pub(super) fn holds_much(parts: &[Part], used: LogUsage, settings: &OfflineSetti
     used.rows > share.rows / 2 || used.bytes > share.bytes / 2
 }
 
-/// The parts in which the stored messages of a bare JID count.
+/// Returns the partitions that stored messages from the bare JID `peer` count against.
 pub(super) async fn parts_of_stored(cx: &Context, account: &Account, peer: &Jid) -> Result<Vec<Part>, StorageError> {
     if cx.trust_policy().trust(account, peer) != Trust::LocalStranger || cx.trust_policy().is_relay(peer) {
         return Ok(parts_of(cx, account, peer, false));
     }
     let is_young = match cx.find_account(peer).await? {
         Some(other) => cx.is_young(&other).await?,
-        // A guest who has left looks like an account, and would get a new share with each login.
+        // A guest who has logged out looks like an account, and would otherwise get a fresh quota with every login.
         None if peer.local().is_some_and(is_guest_name) => {
             return Ok(vec![Part::Quota, Part::RemoteStrangers, sender(peer.domain())]);
         }
-        // A spammer could delete each account to make room for the next.
+        // Treat deleted accounts as new, or a spammer could delete each account to free up quota for the next.
         None => true,
     };
     Ok(parts_of(cx, account, peer, is_young))
 }
 
-/// The parts for the `from` of a message, the sender's own one last. The log knows no more of its sender.
+/// Returns the partitions for a message, ending with the per-sender one. Uses only `from`, because that is all the log
+/// records about the sender.
 fn parts_of(cx: &Context, account: &Account, from: &Jid, is_young: bool) -> Vec<Part> {
     let own = sender(from.bare_str());
     match cx.trust_policy().trust(account, from) {

@@ -1,8 +1,8 @@
-//! Quota of stored messages for each account. Messages that sessions have and not acknowledged yet count, too. `parts`
-//! divides it among the senders.
+//! Enforces the per-account quota on stored messages, including those sent to a session but not yet acked. The
+//! `partitions` module divides the quota among senders.
 //!
-//! Counts come from the database and are cached for a short time. Live chat does not wait for them: until an account's
-//! messages are counted, those in flight tell how much is stored at least.
+//! Usage is counted by the database and cached briefly. Live delivery does not wait for the count: until it is
+//! available, the in-flight messages serve as a lower bound.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,26 +20,25 @@ use tokio::time::Instant;
 use super::parts::{Demand, Part, STORED, holds_much, parts_of_stored};
 use crate::OfflineSettings;
 
-/// Time for which a count is cached.
 const CACHE_TIME: Duration = Duration::from_secs(10);
-/// Time for which a full quota is not counted again. So a flood of messages for a full account does not become a flood
-/// of queries.
+/// Minimum interval between recounts of a full quota, so that a flood of messages does not become a flood of queries.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
-/// Recounts in a burst that must find no room before [`RECOUNT_INTERVAL`] applies in a cluster. [`Quota::forget`] is
-/// node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
+/// In a cluster, the number of recounts in a burst that must find the quota full before [`RECOUNT_INTERVAL`] applies.
+/// [`Quota::forget`] is node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
 const CLUSTER_RECOUNTS: usize = 8;
-/// Number of recounts for which a stranger's message waits for the acknowledgements of clients.
+/// Maximum number of recount intervals that a stranger's message waits for client acks to free up quota.
 const WAITS_MAX: usize = 8;
-/// Time for the database to count.
+/// Timeout for the usage query.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
 const MAX_COUNTS: usize = 10_000;
-/// Messages in flight are not counted while they use less than this part of the quota.
+/// Live messages skip the quota check while in-flight usage is below the quota divided by this value.
 const UNCOUNTED_PART: u64 = 8;
-/// Other nodes store messages, too. So a node counts again when remote strangers have added this part of the quota.
+/// Peers store messages concurrently, so a node recounts whenever remote strangers have added the quota divided by this
+/// value.
 const CLUSTER_PART: u64 = 100;
 
-/// Cached counts of the messages that are stored for accounts.
+/// Cache of each account's offline queue usage.
 #[derive(Default)]
 pub(crate) struct Quota {
     accounts: Mutex<HashMap<AccountId, Arc<Cached>>>,
@@ -49,37 +48,38 @@ pub(crate) struct Quota {
 #[derive(Default)]
 struct Cached {
     count: Mutex<Count>,
-    /// Locked while the database counts. Otherwise many senders at once would each find the same room.
+    /// Held during a recount, so that concurrent senders cannot all claim the same free space.
     counting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Usage of one account.
+/// One account's usage, by partition.
 #[derive(Default)]
 struct Count {
+    /// Usage reported by the last recount.
     counted: HashMap<Part, LogUsage>,
-    /// Stands for every part while the database has not answered.
+    /// Fallback usage for every partition until the database has responded.
     estimate: LogUsage,
     counted_at: Option<Instant>,
-    /// Messages since then. Some of them may be delivered already.
+    /// Messages accepted since the last recount. Some may have been delivered already.
     added: HashMap<Part, LogUsage>,
-    /// Recounts that found no room since the last pause of [`RECOUNT_INTERVAL`].
+    /// Number of recounts that found the quota full since the last quiet period of [`RECOUNT_INTERVAL`].
     full_recounts: usize,
     /// Node and generation of the account's available sessions at the last check.
     readers: HashSet<(u64, u64)>,
-    /// Strangers that have most of their shares, each with its parts.
+    /// Strangers using more than half of their per-sender quota, with their partitions.
     holders: Vec<(Jid, Vec<Part>)>,
-    /// Shares for which a message has waited in vain. The next ones do not wait.
+    /// Per-sender partitions in which a message has timed out waiting for acks. Later messages fail fast.
     stalled: HashSet<Part>,
 }
 
 impl Quota {
-    /// Counts a message that no session takes. Returns false if the quota has no room for it.
+    /// Reserves quota for a message that no session accepted. Returns `false` if the message does not fit.
     ///
-    /// If the database does not answer in time, there is room: the message then waits for the database in a queue, which
-    /// has a limit of its own.
+    /// Fails open if the database does not respond in time. The message then waits in the write queue, which has its
+    /// own limit.
     ///
     /// # Errors
-    /// If the database is closed, or fails permanently.
+    /// Returns an error if the database is closed or fails permanently.
     pub(super) async fn take(
         &self,
         cx: &Context,
@@ -96,7 +96,8 @@ impl Quota {
         }
     }
 
-    /// Like [`Self::take`], for a message that sessions get. Waits for the database only if the quota seems to be full.
+    /// Like [`Self::take`], but for a message delivered to live sessions. Waits for the database only if the quota
+    /// appears to be full.
     pub(super) async fn take_live(
         &self,
         cx: &Context,
@@ -110,6 +111,7 @@ impl Quota {
         if is_little && !account.may_have_waiting() {
             return true;
         }
+
         let (demand, cached) = (Demand::of(cx, account, message, settings), self.of(account.id));
         let (has_room, is_old) = {
             let mut count = cached.count.lock();
@@ -125,10 +127,11 @@ impl Quota {
             let has_room = taken.unwrap_or_else(|_| count.take(&demand));
             return count.report(cx, &demand, has_room);
         }
+
         if is_old && let Ok(counting) = cached.counting.clone().try_lock_owned() {
             let (cx, account, settings) = (cx.clone(), account.clone(), settings.clone());
             tokio::spawn(async move {
-                // An error leaves the estimate, until the next count.
+                // On failure, the estimate is used until the next recount.
                 let _ = cached.recount(&cx, &account, &settings).await;
                 drop(counting);
             });
@@ -136,7 +139,7 @@ impl Quota {
         true
     }
 
-    /// Like [`Self::take`], for an account that does not exist.
+    /// Like [`Self::take`], but for a nonexistent account.
     pub(super) fn take_missing(&self, cx: &Context, to: &Jid, message: &Stanza, settings: &OfflineSettings) -> bool {
         let nobody = Account::anonymous(to.to_bare());
         let demand = Demand::of(cx, &nobody, message, settings);
@@ -146,12 +149,12 @@ impl Quota {
         })
     }
 
-    /// Removes the cached counts of an account, because messages are being delivered or deleted.
+    /// Evicts an account's cached usage. Call this when its messages are being delivered or deleted.
     pub(crate) fn forget(&self, account: AccountId) {
         self.accounts.lock().remove(&account);
     }
 
-    /// The counts of an account. If too many are cached, they are for one use.
+    /// Returns the account's cache entry, or a temporary one if the cache is full.
     fn of(&self, account: AccountId) -> Arc<Cached> {
         let mut accounts = self.accounts.lock();
         if accounts.len() >= MAX_COUNTS && !accounts.contains_key(&account) {
@@ -165,8 +168,8 @@ impl Quota {
 }
 
 impl Cached {
-    /// Like [`Self::take`], for an account with sessions. A burst of a remote stranger fills its share before a client can
-    /// acknowledge anything. So the message waits a little for that.
+    /// Like [`Self::take`], but for an account with live sessions. A burst from a remote stranger can exhaust the
+    /// per-sender quota before any client has had time to ack, so this waits briefly for acks.
     async fn take_after_acks(
         &self,
         cx: &Context,
@@ -174,30 +177,29 @@ impl Cached {
         demand: &Demand,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let is_remote = demand.trust == Trust::RemoteStranger;
-        let Some((share, _)) = demand.parts.last().filter(|_| is_remote) else {
-            return self.take(cx, account, demand, settings).await;
+        let (Trust::RemoteStranger, Some((partition, _))) = (demand.trust, demand.parts.last()) else {
+        return self.take(cx, account, demand, settings).await;
         };
         for _ in 0..WAITS_MAX {
             let has_room = self.take(cx, account, demand, settings).await?;
             {
                 let mut count = self.count.lock();
                 if has_room {
-                    count.stalled.remove(share);
+                    count.stalled.remove(partition);
                 }
-                // A share that is empty gets no room by waiting: the message is too large.
-                let is_full = demand.exceeds_share(|part| count.used(part)) && count.used(*share).rows > 0;
-                if has_room || !is_full || count.stalled.contains(share) {
+                // If the partition is empty, the message is simply too large and waiting will not help.
+                let is_full = demand.exceeds_share(|part| count.used(part)) && count.used(*partition).rows > 0;
+                if has_room || !is_full || count.stalled.contains(partition) {
                     return Ok(has_room);
                 }
             }
             tokio::time::sleep(RECOUNT_INTERVAL).await;
         }
-        self.count.lock().stalled.insert(*share);
+        self.count.lock().stalled.insert(*partition);
         Ok(false)
     }
 
-    /// Counts a message if there is room. Asks the database if the cached count does not tell.
+    /// Reserves quota for a message, recounting first if the cached usage is inconclusive.
     async fn take(
         &self,
         cx: &Context,
@@ -227,20 +229,21 @@ impl Cached {
         Ok(has_room)
     }
 
-    /// Counts the stored messages. If the database does not answer, the messages in flight are taken for all of them for
-    /// a while. The caller holds `counting`.
+    /// Refreshes the usage from the database. On failure, in-flight usage stands in for the total until the next
+    /// recount. The caller must hold `counting`.
     async fn recount(&self, cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<(), StorageError> {
         let included = self.count.lock().added.clone();
         let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account, settings)).await;
         let late = |_| {
             Err(StorageError::timed_out(
-                "stored messages were not counted within 2 seconds",
+                "failed to count stored messages within 2 seconds",
             ))
         };
         let (stored, estimate, result) = match counted.unwrap_or_else(late) {
             Ok(stored) => (stored, LogUsage::default(), Ok(())),
             Err(error) => (Count::default(), account.in_flight_usage(), Err(error)),
         };
+
         let mut count = self.count.lock();
         (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
         count.holders = stored.holders;
@@ -266,7 +269,7 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
             add(count.counted.entry(*part).or_default(), usage);
         }
         if let Some(&share) = parts.last() {
-            // One address of a domain does not stand for the others.
+            // If several JIDs share the partition, attribute it to their domain rather than to any one of them.
             let sender = senders.entry(share).and_modify(|(jid, _)| *jid = peer.to_domain());
             sender.or_insert((peer, parts));
         }
@@ -277,8 +280,8 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
 }
 
 impl Count {
-    /// Tells the operator of a refusal, and returns `has_room`. If the sender's own share has room, those are to blame
-    /// who fill the part that has none.
+    /// Reports a rejection to the operator, and passes `has_room` through. If the sender is within their own quota, the
+    /// rejection is attributed to the heavy senders in the full partition.
     fn report(&self, cx: &Context, demand: &Demand, has_room: bool) -> bool {
         if has_room {
             return true;
@@ -287,7 +290,7 @@ impl Count {
         if demand.exceeds_share(|part| self.used(part)) {
             cx.note_excess(&demand.sender, &STORED);
         } else if let Some(full) = demand.full_parts(|part| self.used(part)).last() {
-            // Contacts can fill the whole quota.
+            // Contacts alone can fill the overall quota, so do not blame strangers for that.
             let fills = |parts: &[Part]| full != Part::Quota && parts.contains(&full);
             for (holder, _) in self.holders.iter().filter(|(_, parts)| fills(parts)) {
                 cx.note_excess(holder, &STORED);
@@ -296,7 +299,7 @@ impl Count {
         false
     }
 
-    /// Like [`Self::take`]; `None` if the database has to count first.
+    /// Like [`Self::take`], but returns `None` if a recount is needed first.
     fn try_take(
         &mut self,
         cx: &Context,
@@ -329,7 +332,7 @@ impl Count {
         }
     }
 
-    /// Adds a message if there is room for it, even if nothing was delivered since the count.
+    /// Adds a message if it fits, conservatively assuming that nothing has been delivered since the last recount.
     fn take(&mut self, demand: &Demand) -> bool {
         let has_room = demand.fits(|part| self.used(part));
         if has_room {
@@ -341,7 +344,7 @@ impl Count {
         has_room
     }
 
-    /// Whether a flood by way of several nodes may have made the count useless for this sender.
+    /// Returns whether a flood arriving through several nodes may have made the count too stale to use for this sender.
     fn is_outrun(&self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> bool {
         if demand.trust != Trust::RemoteStranger || cx.is_standalone() {
             return false;

@@ -1,4 +1,5 @@
-//! Unavailable presence for sessions that were lost with their node. Each user on this node who saw one gets it once.
+//! Sends unavailable presence on behalf of sessions lost in a node failure. Every user on this node who could see a
+//! lost session is notified once.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -14,17 +15,17 @@ use crate::contact::{
     audience::{addressed, available, may_see, send_to_session, unavailable},
 };
 
-/// Maximum number of remote sessions whose directed presence is remembered here. Their own node limits the recipients
-/// of each. Beyond this number, recipients keep seeing a lost session until they request its presence.
+/// Maximum number of peer sessions whose directed presence is tracked. (The owning node limits the recipients per
+/// session.) An untracked session that is lost appears online to its recipients until they probe it.
 const SESSIONS_MAX: usize = 10_000;
 
-/// Recipients here of directed presence (RFC 6121 §4.6) from sessions of other nodes, without those who see the session
-/// anyway. The session's own node has the same list, but may fail.
+/// Tracks the local recipients of directed presence (RFC 6121 §4.6) from sessions on other nodes, excluding those who
+/// can see the session anyway. This duplicates the owning node's list in case that node fails.
 #[derive(Default)]
 pub(super) struct RemoteDirected(Mutex<HashMap<Jid, HashSet<Jid>>>);
 
 impl RemoteDirected {
-    /// Remembers directed presence, and removes it when the session becomes unavailable.
+    /// Records directed available presence, and clears the record on unavailable presence.
     pub(super) fn observe(&self, flow: &Flow<'_>) {
         let (Kind::Presence(kind), true) = (flow.stanza.kind, flow.local_only()) else {
             return;
@@ -57,7 +58,8 @@ impl RemoteDirected {
     }
 }
 
-/// Sends unavailable presence of lost sessions to everybody here who saw them, and to contacts on other servers.
+/// Sends unavailable presence for `lost` to everyone on this node who could see them, and to contacts on remote
+/// servers.
 pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
     announce_to_other_servers(cx, lost);
     announce_here(directed, cx, lost).await;
@@ -91,13 +93,13 @@ async fn announce_here(directed: &RemoteDirected, cx: &Context, lost: &[Arc<Sess
     }
 }
 
-/// Informs contacts that have no account here. One of the remaining nodes does that for all. After the loss of a large
-/// node it takes long, so nothing waits for it.
+/// Notifies contacts on remote servers. The surviving node with the lowest ID does this for the whole cluster, in the
+/// background because it can take a long time after a busy node fails.
 fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     let me = cx.node();
     let available = lost.iter().filter(|entry| entry.is_shown());
     let lost: Vec<Jid> = available.map(|entry| entry.jid.clone()).collect();
-    // A server that has left its cluster has lost sight of the others, but their clients are still online.
+    // A node that has left the cluster no longer sees its former peers, but their clients are still online.
     if lost.is_empty() || cx.is_standalone() || cx.nodes().into_iter().any(|node| node < me) {
         return;
     }
@@ -105,7 +107,7 @@ fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     cx.spawn(async move {
         for session in lost {
             for contact in contacts_elsewhere(&context, &session).await {
-                // The client may have logged in again meanwhile.
+                // The client may have reconnected in the meantime.
                 if !context.is_bound(&session) {
                     context.send(unavailable(&session).to(contact)).await;
                 }
@@ -114,7 +116,7 @@ fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     });
 }
 
-/// Contacts that see the account's presence, and have no account here. None if the database does not answer.
+/// Returns the remote contacts who can see the account's presence, or an empty list if the database is unavailable.
 async fn contacts_elsewhere(cx: &Context, session: &Jid) -> Vec<Jid> {
     let Ok(Some(account)) = cx.find_account(&session.to_bare()).await else {
         return Vec::new();
@@ -126,7 +128,7 @@ async fn contacts_elsewhere(cx: &Context, session: &Jid) -> Vec<Jid> {
     watchers.filter(|jid| !cx.hosts().contains(jid.domain())).collect()
 }
 
-/// Available sessions here that see an account with lost sessions, by account.
+/// Maps each account with lost sessions to the available local sessions that watch its presence.
 fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Session>>> {
     let accounts: HashSet<Jid> = lost.iter().map(|entry| entry.jid.to_bare()).collect();
     let mut viewers: HashMap<Jid, Vec<Arc<Session>>> = HashMap::new();
@@ -138,7 +140,8 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
             viewers.entry(account).or_default().push(session.clone());
         }
     }
-    // For shared groups, the search starts from the lost accounts, because there may be many sessions here.
+
+    // For shared groups, start from the lost accounts instead, since there may be many local sessions.
     let sharing = cx.sharing();
     for account in accounts {
         for watcher in cx.shared_watchers(&sharing, &account) {
@@ -153,7 +156,7 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
     viewers
 }
 
-/// The account itself, and the contacts that it sees by its own roster.
+/// Returns the account's own JID and the contacts it subscribes to through its personal roster.
 fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
     let contacts = account.loaded().map(|profile| {
         let contacts = profile.contacts();
@@ -163,8 +166,8 @@ fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
     contacts.into_iter().flatten().chain([account.jid.clone()])
 }
 
-/// The viewers that may see the account. If the database does not answer, all of them, so that none keeps seeing a lost
-/// session.
+/// Filters `viewers` to those allowed to see the account. Keeps them all if the database is unavailable, so that no one
+/// is left with stale presence.
 async fn permitted(cx: &Context, account: &Jid, viewers: Vec<Arc<Session>>) -> Vec<Arc<Session>> {
     let Ok(Some(account)) = cx.find_account(account).await else {
         return viewers;

@@ -1,13 +1,11 @@
-//! SOCKS5 Bytestreams (XEP-0065): a proxy for files between clients that cannot connect to each other.
+//! XEP-0065: SOCKS5 Bytestreams. Proxies file transfers between clients that cannot connect to each other directly.
 //!
-//! | topic | module |
-//! |---|---|
-//! | requests of clients, at `proxy.` and the domain of a host | `service` |
-//! | beginning of a connection (RFC 1928) | `socks` |
-//! | connections that wait until the sender of the file joins them | `waiting` |
-//! | passing on the file | `relay` |
+//! 1. The sender gets the proxy's network address from `proxy.<host>` (`service`).
+//! 2. Both clients connect and complete a SOCKS5 handshake, as defined in RFC 1928 (`socks`).
+//! 3. Their connections are parked until the sender activates the bytestream (`waiting`).
+//! 4. The proxy copies data between the two connections (`relay`).
 //!
-//! Both clients connect to the server that the sender of the file uses. So no other server of a cluster is involved.
+//! Both clients connect to the sender's node, so a transfer never involves the rest of the cluster.
 
 mod relay;
 mod service;
@@ -30,15 +28,15 @@ use waiting::{Client, WaitingClients};
 /// Limits that this module enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[];
 
-/// XEPs about the proxy.
+/// XEPs that this module implements.
 pub const XEPS: &[Xep] = &[Xep(65, "1.8.2")];
 
-/// Timeout for a client to say what it connects to.
+/// Time allowed for a client to complete the SOCKS5 handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for the sender of the file to join two connections.
+/// Maximum time a connection waits for the sender to activate the bytestream.
 const WAITING_MAX: Duration = Duration::from_secs(120);
 
-/// The proxy.
+/// The file transfer proxy, which acts as both a SOCKS5 server and an XMPP service.
 pub struct Proxy {
     settings: ArcSwap<Settings>,
     /// Port that clients connect to.
@@ -48,10 +46,10 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Subdomain of the service, below the domain of its host.
+    /// Prefix added to a host's domain to form the service's domain.
     pub const PREFIX: &'static str = "proxy.";
 
-    /// Creates the proxy. It closes all connections when `stop` is cancelled.
+    /// Creates a proxy that closes all of its connections when `stop` is canceled.
     #[must_use]
     pub fn new(settings: Settings, port: u16, stop: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
@@ -62,7 +60,7 @@ impl Proxy {
         })
     }
 
-    /// Changes the settings. Files that are being sent keep the former settings.
+    /// Replaces the settings. Transfers in progress are unaffected.
     pub fn configure(&self, settings: Settings) {
         self.settings.store(Arc::new(settings));
     }
@@ -78,7 +76,7 @@ impl Proxy {
     }
 }
 
-/// Holds the connection of a client until it is joined with another one.
+/// Performs the handshake, then parks the connection until it is activated or times out.
 async fn serve_client(proxy: Arc<Proxy>, accepted: Accepted) {
     let Accepted { mut socket, permit, .. } = accepted;
     let Ok(Ok(destination)) = timeout(HANDSHAKE_TIMEOUT, socks::accept(&mut socket)).await else {

@@ -1,4 +1,4 @@
-//! Passes on a file from one client to another.
+//! Relays an activated bytestream between two clients.
 
 use std::{io, time::Duration};
 
@@ -11,12 +11,13 @@ use transport::{Socket, limit_unsent_bytes};
 
 use crate::proxy65::waiting::Client;
 
-/// Bytes that are read at once.
+/// Size of the copy buffer for each direction.
 const BUFFER_BYTES: usize = 32 * 1024;
-/// Maximum time for a file. Also ends connections whose clients are gone.
+/// Maximum duration of a transfer. Also cleans up connections whose clients have vanished.
 const TRANSFER_MAX: Duration = Duration::from_secs(12 * 3600);
 
-/// Passes on everything in both directions, until one client closes its connection.
+/// Copies data in both directions until the clients close their connections, either one fails, or the transfer times
+/// out.
 pub(super) async fn run([one, other]: [Client; 2], rate: Rate) {
     let _permits = (one.permit, other.permit);
     limit_unsent_bytes(&one.socket);
@@ -24,7 +25,7 @@ pub(super) async fn run([one, other]: [Client; 2], rate: Rate) {
     let (from_one, to_one) = split(one.socket);
     let (from_other, to_other) = split(other.socket);
     let both = async { tokio::try_join!(copy(from_one, to_other, rate), copy(from_other, to_one, rate)) };
-    // The clients notice errors themselves, because they know the size of the file.
+    // Errors need no reporting: the clients know the file size and can detect a truncated transfer.
     let _ = timeout(TRANSFER_MAX, both).await;
 }
 

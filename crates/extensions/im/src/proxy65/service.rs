@@ -1,4 +1,4 @@
-//! Requests of clients to the proxy.
+//! The proxy's XMPP interface: service discovery, network address queries and bytestream activation.
 
 use protocol::{
     Condition, Element, IqType, Jid, Kind, StanzaError, ns,
@@ -11,11 +11,11 @@ use router::{Context, Flow, Service, async_trait};
 
 use crate::proxy65::{Proxy, relay};
 
-/// Name of the service for users.
+/// Display name shown in service discovery.
 const NAME: &str = "SOCKS5 Bytestreams";
 
 impl Proxy {
-    /// Answers a request. Some have an empty result.
+    /// Handles an IQ request and returns the result's payload, if any.
     fn answer(&self, flow: &Flow<'_>) -> Result<Option<Element>, StanzaError> {
         let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
         let is_set = flow.stanza.kind == Kind::Iq(IqType::Set);
@@ -40,13 +40,13 @@ impl Proxy {
         Ok(proxy_address(proxy, address, self.port))
     }
 
-    /// Joins the connections of the sender and of another client.
+    /// Activates a bytestream and starts relaying between the requester's and the target's connections.
     fn join(&self, flow: &Flow<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
         proxy_of_user(flow)?;
         let requester = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
         let destination = destination(stream, requester.as_str(), target);
         let clients = self.waiting.take_both(&destination).ok_or_else(|| {
-            let text = "both clients must be connected to the proxy before";
+            let text = "both clients must connect to the proxy before activation";
             StanzaError::with_text(Condition::ItemNotFound, text)
         })?;
         base::metrics::PROXY65_TRANSFERS.increment();
@@ -56,7 +56,7 @@ impl Proxy {
     }
 }
 
-/// The address of the proxy and the domain of its host, if the sender is a user of this host.
+/// Checks that the sender is a registered user of the proxy's host. Returns the proxy's JID and that host.
 fn proxy_of_user<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
     let proxy = flow.stanza.to.as_ref().ok_or(Condition::BadRequest)?;
     let host = proxy.domain().strip_prefix(Proxy::PREFIX).unwrap_or_default();
@@ -89,7 +89,7 @@ impl Service for Proxy {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         match flow.stanza.kind {
             Kind::Iq(IqType::Get | IqType::Set) => {}
-            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.
             Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
             Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         }

@@ -1,4 +1,4 @@
-//! The beginning of a SOCKS5 connection (RFC 1928), as far as clients of XMPP use it.
+//! The subset of the SOCKS5 handshake (RFC 1928) that XMPP clients use.
 
 use std::io;
 
@@ -12,10 +12,11 @@ const DOMAIN_NAME: u8 = 3;
 const SUCCEEDED: u8 = 0;
 const NOT_ALLOWED: u8 = 2;
 
-/// Answers a client, and returns the destination that it asks for: the hash of a bytestream.
+/// Performs the server side of the handshake and returns the requested destination, a hash that identifies the
+/// bytestream.
 ///
 /// # Errors
-/// If the connection ends, or the client asks for something else.
+/// Fails if the connection closes or the client makes any other kind of request.
 pub(super) async fn accept(stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send)) -> io::Result<String> {
     let [version, count] = read(stream).await?;
     let methods = read_bytes(stream, count).await?;
@@ -53,7 +54,8 @@ async fn read_bytes(stream: &mut (impl AsyncRead + Unpin + Send), count: u8) -> 
     Ok(bytes)
 }
 
-/// Whether this is a SHA-1 hash in hexadecimal digits. Anything else would be a request to another computer.
+/// Returns whether `name` is a hex-encoded SHA-1 hash. Anything else is an attempt to reach another machine through the
+/// proxy.
 fn is_hash(name: &[u8]) -> bool {
     name.len() == 40 && name.iter().all(u8::is_ascii_hexdigit)
 }
@@ -73,7 +75,7 @@ mod tests {
         parts.concat()
     }
 
-    /// The destination, and the last answer of the proxy.
+    /// Runs the handshake on `sent`, returning the destination and everything the proxy wrote.
     async fn outcome(sent: &[u8]) -> (Option<String>, Vec<u8>) {
         let (mut client, mut server) = duplex(1024);
         client.write_all(sent).await.unwrap();

@@ -1,4 +1,4 @@
-//! Connections of clients that wait for each other.
+//! Connections that have completed the handshake and are waiting for activation.
 
 use std::{
     collections::HashMap,
@@ -8,13 +8,14 @@ use std::{
 use parking_lot::Mutex;
 use transport::{ConnectionPermit, Socket};
 
-/// Connection of a client. The connection limits of the server also limit the number of those that wait.
+/// A client's connection. It keeps its permit while waiting, so the node's connection limits also bound the number of
+/// waiting clients.
 pub(super) struct Client {
     pub(super) socket: Socket,
     pub(super) permit: ConnectionPermit,
 }
 
-/// Waiting clients by their destination, each with a number.
+/// Waiting clients and their IDs, keyed by destination hash.
 #[derive(Default)]
 pub(super) struct WaitingClients {
     by_destination: Mutex<HashMap<String, Vec<(u64, Client)>>>,
@@ -22,7 +23,7 @@ pub(super) struct WaitingClients {
 }
 
 impl WaitingClients {
-    /// Adds a client. Returns its number, or none if two others have the destination already.
+    /// Adds a client and returns its ID, or `None` if two clients are already waiting on `destination`.
     pub(super) fn add(&self, destination: &str, client: Client) -> Option<u64> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let mut waiting = self.by_destination.lock();
@@ -33,7 +34,7 @@ impl WaitingClients {
         })
     }
 
-    /// Closes the connection of a client that still waits.
+    /// Closes a client's connection if it is still waiting.
     pub(super) fn remove(&self, destination: &str, id: u64) {
         let mut waiting = self.by_destination.lock();
         if let Some(clients) = waiting.get_mut(destination) {
@@ -44,7 +45,7 @@ impl WaitingClients {
         }
     }
 
-    /// Takes both clients of a destination; none if one of them is missing.
+    /// Removes and returns the pair of clients for `destination`, or `None` unless both have connected.
     pub(super) fn take_both(&self, destination: &str) -> Option<[Client; 2]> {
         let mut waiting = self.by_destination.lock();
         if waiting.get(destination)?.len() < 2 {

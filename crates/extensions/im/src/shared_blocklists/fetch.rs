@@ -1,4 +1,4 @@
-//! Subscribes to shared block lists (XEP-0060 §6.1), and fetches their items page by page (§6.5, XEP-0059).
+//! Subscribes to shared blocklists (XEP-0060 §6.1) and fetches their items with pagination (§6.5, XEP-0059).
 
 use std::{collections::HashSet, time::Duration};
 
@@ -9,19 +9,19 @@ use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
 use super::{ENTRIES, ENTRIES_MAX, INTERVAL, RETRY_TIME};
 
-/// Number of items that are requested at a time. With a report as payload, they fit into a stanza of 256 KiB.
+/// Number of items requested per page. A page fits in a 256 KiB stanza even if each item carries a report.
 const PAGE_ITEMS: u32 = 250;
-/// Time in which a service must answer. It includes the connections in both directions.
+/// Timeout for one request, including the time to establish connections in both directions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time in which a whole list must arrive.
+/// Timeout for fetching an entire list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(600);
-/// Maximum number of characters of a service's error that are stored.
+/// Maximum stored length of an error returned by a service.
 const DETAIL_CHARS_MAX: usize = 200;
 
-/// Fetches the shared block lists that are due. One node of a cluster calls this regularly.
+/// Fetches the shared blocklists that are due. Called periodically on one node in the cluster.
 ///
 /// # Errors
-/// If the database does not answer. A list that cannot be fetched is no error: its state says why.
+/// Fails only if the database is unavailable. Fetch failures are recorded in the list's state instead.
 pub async fn fetch_shared_blocklists(cx: &Context) -> Result<(), StorageError> {
     for list in cx.storage().blocklist().shared_lists().await? {
         if list.due_at <= cx.storage().now() {
@@ -33,7 +33,7 @@ pub async fn fetch_shared_blocklists(cx: &Context) -> Result<(), StorageError> {
 
 async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError> {
     let blocklist = cx.storage().blocklist();
-    // Only the differences to this are stored. So a notification that arrives meanwhile is not undone.
+    // Only the diff against this snapshot is stored, so that a notification arriving during the fetch is not undone.
     let before = blocklist.shared_entries(list.id).await?;
     let fetched = tokio::time::timeout(LIST_TIMEOUT, subscribe_and_fetch(cx, list)).await;
     let now = cx.storage().now();
@@ -43,23 +43,25 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
             let (service, node, detail) = (&list.service, &list.node, detail(&error));
             tracing::warn!(
                 target: "features", service, node, detail,
-                "could not fetch a shared block list; retrying in 5 min"
+                "failed to fetch shared blocklist; retrying in 5 min"
             );
             let failed = blocklist.set_shared_state(list.id, SharedListState::Failed, &detail, None, now + RETRY_TIME);
             return failed.await;
         }
     };
-    // An entry that a part of the list lacks may be in the rest. Of a list that is too long, the first part is kept.
-    let is_part = fetched.state == SharedListState::Incomplete;
-    let removed: Vec<JidHash> = before
-        .difference(&fetched.entries)
-        .filter(|_| !is_part)
-        .copied()
-        .collect();
+
+    // An incomplete fetch cannot prove that an entry was removed. An oversized list, by contrast, is replaced with the
+    // prefix that was fetched.
+    let removed: Vec<JidHash> = if fetched.state == SharedListState::Incomplete {
+    Vec::new()
+    } else {
+    before.difference(&fetched.entries).copied().collect()
+    };
     let added: Vec<JidHash> = fetched.entries.difference(&before).copied().collect();
     if !blocklist.change_shared(list.id, &removed, &added, ENTRIES_MAX).await? {
         fetched.state = SharedListState::TooLong;
     }
+
     let (state, detail) = match (fetched.state, refusal) {
         (SharedListState::Current, Some(refusal)) => (SharedListState::Unsubscribed, detail(&refusal)),
         (state, _) => (state, String::new()),
@@ -72,14 +74,14 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
         .await
 }
 
-/// The entries that a service has sent.
+/// The result of fetching a list.
 struct Fetched {
     entries: HashSet<JidHash>,
-    /// Current, incomplete or too long.
+    /// One of `Current`, `Incomplete` or `TooLong`.
     state: SharedListState,
 }
 
-/// Returns the entries, and the reason if the service sends no notifications.
+/// Returns the list's entries, along with the error if the service rejected the subscription.
 async fn subscribe_and_fetch(
     cx: &Context,
     list: &SharedBlocklist,
@@ -96,7 +98,7 @@ async fn subscribe_and_fetch(
     Ok((fetched?, refusal))
 }
 
-/// Subscribes the host. It does so before each fetch, because a service may forget its subscribers.
+/// Subscribes the host to the list. Repeated before every fetch, because a service may lose its subscriptions.
 async fn subscribe(cx: &Context, list: &SharedBlocklist) -> Result<(), RequestError> {
     let subscribe = Element::new("subscribe", ns::PUBSUB)
         .attr("node", &list.node)
@@ -111,11 +113,12 @@ async fn subscribe(cx: &Context, list: &SharedBlocklist) -> Result<(), RequestEr
         .and_then(|answer| answer.find("subscription", ns::PUBSUB));
     match subscription.and_then(|subscription| subscription.get("subscription")) {
         None | Some("subscribed") => Ok(()),
-        Some(_) => Err(refused(Condition::NotAuthorized, "the subscription waits for approval")),
+        Some(_) => Err(refused(Condition::NotAuthorized, "the subscription is pending approval")),
     }
 }
 
-/// A service without pages sends all items in one stanza. That may be too large for one of the servers.
+/// Returns whether `error` may indicate an oversized response. A service without pagination sends all items in one
+/// stanza, which can exceed either server's size limit.
 fn may_be_too_large(error: &RequestError) -> bool {
     match error {
         RequestError::Refused(error) => matches!(
@@ -131,9 +134,10 @@ async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fet
     let (mut entries, mut seen, mut after) = (HashSet::new(), HashSet::new(), None);
     let state = loop {
         let answer = ask(cx, list, IqType::Get, &query.request(&list.node, after.take())).await?;
-        // An answer without a list must not count as an empty list.
+        // Do not mistake a response with no list for an empty list.
         let page = answer.as_ref().and_then(|answer| query.page(answer));
-        let page = page.ok_or_else(|| refused(Condition::BadRequest, "the answer has no list of items"))?;
+        let page = page.ok_or_else(|| refused(Condition::BadRequest, "the response contains no item list"))?;
+
         let before = seen.len();
         let mut ids = page.ids.iter();
         for id in ids.by_ref().take(ENTRIES_MAX as usize - before) {
@@ -143,6 +147,7 @@ async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fet
         if ids.next().is_some() {
             break SharedListState::TooLong;
         }
+
         let is_at_end = page.last.is_none() || page.ids.is_empty();
         if page.count.map_or(is_at_end, |count| seen.len() >= count) {
             break SharedListState::Current;
@@ -156,19 +161,19 @@ async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fet
     Ok(Fetched { entries, state })
 }
 
-/// A way to ask for the items of a node.
+/// The kind of request used to list a PubSub node's items.
 #[derive(Clone, Copy)]
 enum Query {
-    /// With their payloads (XEP-0060 §6.5).
+    /// Retrieve the items with their payloads (XEP-0060 §6.5).
     Items,
-    /// Only their ids (XEP-0060 §5.5).
+    /// Discover only the item IDs (XEP-0060 §5.5).
     Ids,
 }
 
-/// One answer of a service.
+/// One page of item IDs.
 struct Page<'a> {
     ids: Vec<&'a str>,
-    /// Place after which the next page begins.
+    /// Cursor for requesting the next page.
     last: Option<String>,
     /// Number of items in the whole list.
     count: Option<usize>,
@@ -203,7 +208,7 @@ impl Query {
     }
 }
 
-/// Sends a request from the host to the service, and returns the payload of its answer.
+/// Sends an IQ from the subscribing host to the list's service and returns the response payload.
 async fn ask(
     cx: &Context,
     list: &SharedBlocklist,
@@ -215,7 +220,7 @@ async fn ask(
         .parse::<Jid>()
         .ok()
         .filter(|host| cx.hosts().contains(host.domain()));
-    let host = host.ok_or_else(|| refused(Condition::NotAllowed, "the host that follows the list is not served"))?;
+    let host = host.ok_or_else(|| refused(Condition::NotAllowed, "the host that subscribes to the list is not served"))?;
     let service = list.service.parse::<Jid>();
     let service = service.map_err(|_| RequestError::Refused(Condition::JidMalformed.into()))?;
     let request = Stanza::iq(kind).from(host).to(service).child(payload);
@@ -227,7 +232,7 @@ fn refused(condition: Condition, text: &'static str) -> RequestError {
     RequestError::Refused(StanzaError::with_text(condition, text))
 }
 
-/// An error in few words, for the state of the list.
+/// Summarizes an error for storing with the list's state.
 fn detail(error: &RequestError) -> String {
     let RequestError::Refused(error) = error else {
         return error.to_string();

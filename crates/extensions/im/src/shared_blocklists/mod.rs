@@ -1,7 +1,8 @@
-//! Shared block lists (RTBL): keeps a copy of each list that the server follows. [`antispam::rtbl`] has their format.
+//! Shared real-time blocklists (RTBL). Mirrors each list that the server subscribes to. See [`antispam::rtbl`] for the
+//! format.
 //!
-//! One node subscribes to the lists and fetches them at intervals (`fetch`). Notifications of changes (XEP-0060 §7.1.2)
-//! arrive at any node, which stores them. All nodes read the copies from the database.
+//! One node subscribes to the lists and fetches them periodically (`fetch`). Change notifications (XEP-0060 §7.1.2) are
+//! stored by whichever node receives them. All nodes read the mirrored lists from the database.
 
 mod fetch;
 
@@ -15,23 +16,23 @@ use storage::{JidHash, SharedListState, StorageError};
 
 pub use fetch::fetch_shared_blocklists;
 
-/// Maximum number of entries of one list. Each takes about 50 bytes on every node.
+/// Maximum number of entries per list. Each entry uses about 50 bytes on every node.
 const ENTRIES_MAX: u32 = 100_000;
 
 pub(crate) const ENTRIES: Limit = Limit {
     name: "blocklist_shared_entries",
-    subject: "Entries of a shared block list",
+    subject: "Entries in a shared blocklist",
     unit: Unit::Count,
     bounds: &[("list", Bound::Fixed(ENTRIES_MAX as usize))],
-    excess: "Further entries block nobody. The state of the list says so.",
+    excess: "Further entries are ignored, and the list's state reports that it is too long.",
 };
 
-/// Time between two fetches of a list. A fetch finds changes whose notifications were lost.
+/// Interval between full fetches, which pick up changes whose notifications were lost.
 const INTERVAL: Duration = Duration::from_hours(1);
-/// Time until the next fetch after a failure.
+/// Delay before fetching again after a failure.
 const RETRY_TIME: Duration = Duration::from_mins(5);
 
-/// Applies the notifications of shared block lists.
+/// Applies change notifications for shared blocklists.
 pub(crate) struct SharedBlocklists;
 
 #[async_trait]
@@ -44,7 +45,7 @@ impl Feature for SharedBlocklists {
         let (Some(from), Some(event)) = (&message.from, message.find("event", ns::PUBSUB_EVENT)) else {
             return false;
         };
-        // An error can quote a notification that was sent in the name of the host.
+        // An error may echo back a notification that was sent on the host's behalf.
         if message.kind.is_error() {
             return false;
         }
@@ -52,19 +53,19 @@ impl Feature for SharedBlocklists {
         let Some(change) = event.elements().next() else {
             return false;
         };
-        // Only the service of a list can change it.
+        // Accept changes only from the service that publishes the list.
         let list = change
             .get("node")
             .and_then(|node| Antispam::of(cx.router()).blocklist.shared_list(from, node));
         let Some(list) = list else { return false };
         if let Err(error) = apply(cx, list, change).await {
-            tracing::warn!(target: "features", %error, "could not change a shared block list; the next fetch will");
+            tracing::warn!(target: "features", %error, "failed to update shared blocklist; the next fetch will pick up the change");
         }
         true
     }
 }
 
-/// Stores a change: published and retracted items, or the end of all items.
+/// Applies a PubSub event to the stored list: published or retracted items, a purge, or a deletion.
 async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageError> {
     let blocklist = cx.storage().blocklist();
     let entries = |name: &str| -> Vec<JidHash> {
@@ -76,6 +77,7 @@ async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageE
         "purge" | "delete" => (Vec::from_iter(blocklist.shared_entries(list).await?), Vec::new()),
         _ => return Ok(()),
     };
+
     let has_room = blocklist.change_shared(list, &removed, &added, ENTRIES_MAX).await?;
     let state = if change.name == "delete" {
         SharedListState::Deleted

@@ -1,5 +1,8 @@
-//! The compliance archive of a host. It gets each message once, where the message enters the host: from a client, for an
-//! account, or for a room. Hints, preferences and retractions do not count.
+//! Records messages in a host's compliance archive.
+//!
+//! Invariant: each message is recorded once, at the point where it enters the host: when a local client sends it, or
+//! when it arrives from outside for an account or room. Storage hints, archiving preferences and retractions have no
+//! effect.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -18,15 +21,17 @@ use storage::{HostId, LogOwner, Storage, StoredMessage};
 /// Capacity of [`Recent`] and of [`Replays`].
 const RECENT_MAX: usize = 10_000;
 
-/// Hashes of the last messages of rooms, each with the device that got it first. A room sends a message to each device of a user.
+/// Deduplicates room messages, which a room sends separately to each of a user's devices. Maps the hash of each recent
+/// message to the first device that received it.
 #[derive(Default)]
 struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
 
-/// Hashes of recently recorded MAM results and last items, which other servers send again for each device and login.
+/// Hashes of recently recorded MAM results and last published items, which remote servers resend for every device and
+/// login.
 #[derive(Default)]
 struct Replays(Mutex<HashSet<u64>>);
 
-/// Records messages in the compliance archives of hosts.
+/// State shared by the compliance archive stages.
 pub(crate) struct Compliance {
     storage: Storage,
     hosts: Arc<Hosts>,
@@ -51,10 +56,10 @@ impl Compliance {
         self.record_sent(router, flow).into()
     }
 
-    /// Records a message of a local client.
+    /// Records a message sent by a local client.
     ///
     /// # Errors
-    /// If too many messages wait for the database. A message that cannot be recorded is not sent.
+    /// Fails if the database write queue is full. A message that cannot be recorded is not sent.
     fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         match flow.sender.and_then(|it| self.hosts.recording(it.jid.domain())) {
             Some(host) if is_recorded(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
@@ -70,19 +75,22 @@ impl Compliance {
         }
     }
 
-    /// Records a message from outside for a local account. Errors: as [`Self::record_sent`].
+    /// Records an inbound message for a local account. See [`Self::record_sent`] for errors.
     fn record_received(&self, router: &Arc<Router>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
         let (domain, message) = (account.jid.domain(), &flow.stanza);
         let Some((host, from)) = self.hosts.recording(domain).zip(message.from.as_ref()) else {
             return Ok(());
         };
-        // What a user sends through a room to one person names only a nickname. This record names the account.
+
+        // The sender's copy of a private room message names only a nickname, so record it again with the recipient's
+        // account.
         let is_private = matches!(message.kind, Kind::Message(MessageType::Chat | MessageType::Normal))
             && self.trust_policy.is_relay(from);
         let view = StanzaView::new(message);
         let is_wrapped = view.wrappers().next().is_some();
         let is_new = if is_wrapped && self.trust_policy.is_generated(flow) {
-            // Local archives and nodes are not copied, but an item pushed on somebody who never subscribed is a message.
+            // Content retrieved from local archives and PubSub nodes is not recorded, but an item pushed to a user who
+            // never subscribed counts as a message.
             let is_unrequested = flow.initiator().is_some_and(|cause| *cause != account.jid);
             is_unrequested && is_first_hop(flow)
         } else {
@@ -91,6 +99,7 @@ impl Compliance {
         if !is_new || view.is_notification() && view.content() == Content::Metadata {
             return Ok(());
         }
+
         let is_per_device = is_private || is_wrapped || message.kind == Kind::Message(MessageType::Groupchat);
         if is_per_device && !self.recently_recorded.add(message, account) {
             return Ok(());
@@ -112,7 +121,7 @@ impl Compliance {
         self.record_for_room(router, flow).into()
     }
 
-    /// Records a message from outside for a local room. Errors: as [`Self::record_sent`].
+    /// Records an inbound message for a local room. See [`Self::record_sent`] for errors.
     fn record_for_room(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Kind::Message(_), Some(from), Some(to)) = (flow.stanza.kind, &flow.stanza.from, &flow.stanza.to) else {
             return Ok(());
@@ -130,7 +139,8 @@ impl Compliance {
         }
     }
 
-    /// Whether a message with content enters a host now. Those of its users and rooms were recorded before.
+    /// Returns whether a recordable message is entering `host` from outside. Messages from the host's own users and
+    /// rooms have already been recorded.
     fn is_arrival(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
         let is_own =
             from.domain() == host || self.trust_policy.is_relay(from) && self.hosts.above(from.domain()) == Some(host);
@@ -139,22 +149,22 @@ impl Compliance {
 
     fn add_record(&self, router: &Arc<Router>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
         let (message, id) = (&flow.stanza, self.storage.log().next_id());
-        let stranger = message.from.as_ref().filter(|_| trust == Trust::RemoteStranger);
+        let stranger = match trust {
+        Trust::RemoteStranger => message.from.as_ref(),
+        _ => None,
+        };
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
         let row = StoredMessage {
             stranger: stranger.map(|from| self.trust_policy.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
+
         router.message_log().queue(row, Vec::new(), flow.ack_guard())?;
         flow.keep_commit();
         router.message_log().throttle_sender(flow);
-        if let Some(archive) = router
-            .features()
-            .ports()
-            .archive
-            .as_deref()
-            .filter(|_| stranger.is_some())
+        if stranger.is_some()
+        && let Some(archive) = router.features().ports().archive.as_deref()
         {
             archive.stranger_recorded(&router.context(), host, message);
         }
@@ -163,7 +173,7 @@ impl Compliance {
 }
 
 impl Recent {
-    /// Returns `false` if another device of the account has got this message a moment ago.
+    /// Remembers the message. Returns `false` if another of the account's devices has just received it.
     fn add(&self, message: &Stanza, account: &Account) -> bool {
         let mut hashes = self.0.lock();
         if hashes.len() >= RECENT_MAX {
@@ -177,7 +187,8 @@ impl Recent {
 }
 
 impl Replays {
-    /// Identifies a replay by its whole payload, so that reusing an ID hides nothing. `None` for a live message.
+    /// Returns a replay's deduplication key, or `None` for a live message. The key covers the entire payload, so a
+    /// sender cannot evade recording by reusing an ID.
     fn key(&self, view: &StanzaView<'_>, account: &Account) -> Option<u64> {
         let message = view.stanza();
         let is_replay = is_archive_result(message) || message.has("delay", ns::DELAY);
@@ -206,12 +217,12 @@ impl Replays {
     }
 }
 
-/// Whether this is the first node that handles a message, and that has content.
+/// Returns whether the message is recordable and this is the first node to handle it.
 fn is_first_hop(flow: &Flow<'_>) -> bool {
     flow.hops == 0 && !flow.local_only() && is_recorded(&flow.stanza)
 }
 
-/// Whether a stanza is a message with more than chat states and receipts, or a subscription stanza with text.
+/// Returns whether `stanza` is a message with more than chat states and receipts, or a subscription stanza with text.
 fn is_recorded(stanza: &Stanza) -> bool {
     use PresenceType::{Subscribe, Subscribed, Unsubscribe, Unsubscribed};
     let view = StanzaView::new(stanza);

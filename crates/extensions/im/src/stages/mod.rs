@@ -1,6 +1,6 @@
 //! The stages that a stanza passes through, in order. The binary, the tests and the fuzzer all use this list.
 //!
-//! To add a stage, write a function like those in [`builtin`] and give it a line in [`extensions`].
+//! To add a stage, write a function like those in [`builtin`] and register it in [`extensions`].
 
 mod compliance;
 
@@ -17,7 +17,7 @@ use storage::{Host, Storage};
 
 use compliance::Compliance;
 
-/// Everything that the server plugs into its router. The filters of `features` run within the two filter stages.
+/// Returns everything that the server plugs into its router. Each feature's filters run inside the two filter stages.
 #[must_use]
 pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let antispam = Antispam::new(core);
@@ -31,10 +31,10 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::new(FromClient, builtin::sender_filters),
         Stage::of(FromClient, &antispam.young, YoungQuotas::limit_recipients),
         Stage::new(FromClient, builtin::apply_policy),
-        // Before `remember_correspondent`, after which the recipient is no longer a stranger.
+        // Must precede `remember_correspondent`, after which the recipient is no longer a stranger.
         Stage::of(FromClient, &antispam.strangers, Strangers::watch_sent),
         Stage::new(FromClient, builtin::remember_recipient),
-        // Each copy starts again at the top.
+        // Each multicast copy restarts from the first stage.
         Stage::new(FromClient, builtin::expand_multicast),
         Stage::of(FromClient, &devices.absent_members, AbsentMembers::track_registration),
         Stage::new(FromClient, builtin::remember_correspondent),
@@ -46,7 +46,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::of(Dispatch, &antispam.blocklist, ServerBlocklist::block_routed),
         Stage::new(Dispatch, builtin::take_response),
         Stage::of(Dispatch, &compliance, Compliance::archive_for_room),
-        // For a local account: first all kinds of stanzas, then each kind.
+        // Stanzas for a local account: the stages common to all kinds, then the kind-specific ones.
         Stage::of(ToAccount, &antispam.senders, Senders::count_stranger),
         Stage::of(ToAccount, &antispam.remote_rates, RemoteRates::limit_rate),
         Stage::new(ToAccount, builtin::review_trace),
@@ -59,7 +59,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::of(Subscription, &compliance, Compliance::archive_received),
         Stage::of(ClientIq, &devices.absent_members, AbsentMembers::track_form),
         Stage::of(Deliver, &devices.waker, Waker::select_devices),
-        // Back on the side of the sending client.
+        // After routing, back on the sending client's side.
         Stage::of(Routed, &antispam.quarantine, Quarantine::release_for_contacts),
     ];
 

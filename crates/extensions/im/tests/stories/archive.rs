@@ -1,5 +1,5 @@
-//! XEP-0313: Message Archive Management. Both parties of a conversation read it from their own archive, complete, in
-//! order, and nobody else does.
+//! XEP-0313: Message Archive Management. Each party can read the complete conversation, in order, from their own
+//! archive, and no one else can.
 
 use im::{ArchiveSettings, Settings};
 use protocol::{
@@ -11,10 +11,10 @@ use testkit::test_router::{Client, Harness};
 
 use crate::offline::{JULIET, ROMEO, messages, says};
 
-/// Answer to a query.
+/// The response to a MAM query.
 #[derive(Debug)]
 struct Page {
-    /// IDs, texts and times of the results.
+    /// Each result's ID, body and timestamp.
     results: Vec<(String, String, i64)>,
     end: Element,
 }
@@ -28,7 +28,7 @@ impl Page {
         self.results.iter().map(|(id, _, _)| id.as_str()).collect()
     }
 
-    /// Text of an element in `<set/>`.
+    /// Returns the text of the named child of `<set/>`.
     fn rsm(&self, name: &str) -> Option<String> {
         let set = self.end.find("set", ns::RSM)?;
         Some(set.find(name, ns::RSM)?.own_text())
@@ -39,7 +39,7 @@ impl Page {
     }
 }
 
-/// Queries the archive with these fields, and with `rsm` in `<set/>`.
+/// Queries the archive with the given form fields, using `rsm` as the contents of `<set/>`.
 async fn query(client: &mut Client, fields: &[(&str, &str)], rsm: &str) -> Result<Page, String> {
     let fields: String = fields
         .iter()
@@ -53,7 +53,7 @@ async fn query(client: &mut Client, fields: &[(&str, &str)], rsm: &str) -> Resul
     ask(client, &format!("{form}{set}")).await
 }
 
-/// Sends a query with this content, and reads the results and the answer after them.
+/// Sends a `<query/>` containing `inside`, and returns the resulting page or the error condition.
 async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
     client.skips();
     client
@@ -63,7 +63,7 @@ async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
         .await;
     let mut results = Vec::new();
     loop {
-        let stanza = client.next_stanza().expect("an answer");
+        let stanza = client.next_stanza().expect("a response");
         if let Kind::Iq(kind) = stanza.kind {
             let payload = stanza.children[0].to_element();
             client.receives_nothing();
@@ -84,13 +84,13 @@ async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
     }
 }
 
-/// Time of a delay, in microseconds.
+/// Returns the delay's timestamp as Unix time in microseconds.
 fn time(delay: &Delay) -> i64 {
     delay.stamp.as_microsecond()
 }
 
 async fn all(client: &mut Client) -> Vec<String> {
-    let page = query(client, &[], "").await.expect("the archive answers");
+    let page = query(client, &[], "").await.expect("query should succeed");
     page.texts().into_iter().map(str::to_owned).collect()
 }
 
@@ -120,7 +120,7 @@ async fn both_parties_have_the_conversation_and_others_have_not() {
                 "<iq type='{kind}' id='q' to='juliet@localhost'><query xmlns='urn:xmpp:mam:2'/></iq>"
             ))
             .await;
-        let answer = tybalt.next_stanza().expect("an answer");
+        let answer = tybalt.next_stanza().expect("a response");
         assert!(answer.kind.is_error(), "{}", answer.to_xml());
         tybalt.receives_nothing();
     }
@@ -135,7 +135,7 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
     for text in &expected {
         says(&mut romeo, "juliet@localhost", text).await;
     }
-    // Forwards, from the first page.
+    // Page forward from the start.
     let (mut texts, mut rsm) = (Vec::new(), "<max>20</max>".to_owned());
     loop {
         let page = query(&mut romeo, &[], &rsm).await.expect("a page");
@@ -148,11 +148,11 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
         }
         rsm = format!(
             "<max>20</max><after>{}</after>",
-            page.rsm("last").expect("a page has an end")
+            page.rsm("last").expect("page should have a last ID")
         );
     }
     assert_eq!(texts, expected);
-    // Backwards, from the last page.
+    // Page backward from the end.
     let (mut texts, mut rsm) = (Vec::new(), "<max>20</max><before/>".to_owned());
     loop {
         let page = query(&mut romeo, &[], &rsm).await.expect("a page");
@@ -164,7 +164,7 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
         }
         rsm = format!(
             "<max>20</max><before>{}</before>",
-            page.rsm("first").expect("a page has a beginning")
+            page.rsm("first").expect("page should have a first ID")
         );
     }
     assert_eq!(texts, expected);
@@ -208,21 +208,21 @@ async fn ids_that_the_archive_does_not_have_are_refused() {
     let log = harness.router.storage().log();
     log.delete_archived(account.id.into(), None)
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     says(&mut romeo, "juliet@localhost", "hi").await;
     let foreign = query(&mut juliet, &[], "").await.expect("a page").ids()[1].to_owned();
     for id in ["made up", "0000000000000", "' OR 1=1--", &expired, &foreign] {
         for element in ["after", "before"] {
             let rsm = format!("<{element}>{id}</{element}>");
             let answer = query(&mut romeo, &[], &rsm).await;
-            assert_eq!(answer.expect_err("it is unknown"), "item-not-found", "{rsm}");
+            assert_eq!(answer.expect_err("ID should be unknown"), "item-not-found", "{rsm}");
         }
         for field in ["after-id", "before-id", "ids"] {
             let answer = query(&mut romeo, &[(field, id)], "").await;
-            assert_eq!(answer.expect_err("it is unknown"), "item-not-found", "{field} {id}");
+            assert_eq!(answer.expect_err("ID should be unknown"), "item-not-found", "{field} {id}");
         }
     }
-    let page = query(&mut romeo, &[], "<after/>").await.expect("nothing is named");
+    let page = query(&mut romeo, &[], "<after/>").await.expect("an empty cursor should be accepted");
     assert_eq!(page.texts(), ["hi"]);
 }
 
@@ -266,7 +266,7 @@ async fn results_are_filtered_by_the_other_party_time_and_id() {
     }
 }
 
-/// As a copy, after it has waited, and in the archive. The sender cannot choose the ID.
+/// The carbon, the offline message and the archive all use the same ID, and the sender cannot choose it.
 #[tokio::test]
 async fn a_message_has_one_id_on_every_way_to_its_recipient() {
     let harness = Harness::open().await;
@@ -282,7 +282,7 @@ async fn a_message_has_one_id_on_every_way_to_its_recipient() {
              <stanza-id xmlns='urn:xmpp:sid:0' by='juliet@localhost' id='x'/></message>",
         )
         .await;
-    phone.next_stanza().expect("a copy");
+    phone.next_stanza().expect("a carbon");
     let id = phone.stanza_id().map(|id: LogId| id.to_string());
     assert!(id.is_some());
     let mut juliet = harness.client(JULIET).await;
@@ -320,7 +320,7 @@ async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive
     for (request, expected) in [
         (
             "<enable xmlns='urn:xmpp:carbons:2'/>",
-            // The copy does not wait until the client is available.
+            // The carbon is delivered before the client becomes available.
             &["after the login", "earlier"][..],
         ),
         ("", &["earlier", "waiting", "after the login"]),
@@ -330,10 +330,10 @@ async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive
         let mut juliet = harness.online(JULIET).await;
         says(&mut romeo, "juliet@localhost", "earlier").await;
         says(&mut romeo, "juliet@localhost", "known").await;
-        juliet.next_stanza().expect("a message that she does not acknowledge");
-        let earlier = juliet.stanza_id().expect("it has an ID");
+        juliet.next_stanza().expect("a message to leave unacked");
+        let earlier = juliet.stanza_id().expect("a stanza ID");
         juliet.next_stanza().expect("a message");
-        let known = juliet.stanza_id().expect("it has an ID");
+        let known = juliet.stanza_id().expect("a stanza ID");
         harness
             .router
             .storage()
@@ -393,10 +393,10 @@ async fn users_choose_whose_messages_are_archived() {
         let account = juliet.session.account.id;
         log.delete_archived(account.into(), None)
             .await
-            .expect("the database answers");
+            .expect("database call should succeed");
         says(&mut romeo, "juliet@localhost", "romeo").await;
         says(&mut nurse, "juliet@localhost", "nurse").await;
-        assert_eq!(messages(&mut juliet), ["romeo", "nurse"], "they arrive in any case");
+        assert_eq!(messages(&mut juliet), ["romeo", "nurse"], "preferences should not affect delivery");
         juliet.acknowledges();
         assert_eq!(all(&mut juliet).await, expected, "{preferences:?}");
     }
@@ -438,7 +438,7 @@ async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
                    <retract xmlns='urn:xmpp:message-retract:1' id='secret'/></message>";
     tybalt.sends(retract).await;
     harness.settled().await;
-    assert_eq!(all(&mut juliet).await, ["oops", ""], "it is not his message");
+    assert_eq!(all(&mut juliet).await, ["oops", ""], "only the author may retract a message");
     romeo.sends(retract).await;
     harness.settled().await;
     assert_eq!(all(&mut juliet).await, ["", "", ""]);
@@ -490,7 +490,7 @@ async fn messages_are_found_by_their_words() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let refused = query(&mut romeo, &[(FIELD, "romeo")], "").await;
-    assert_eq!(refused.expect_err("it is switched off"), "feature-not-implemented");
+    assert_eq!(refused.expect_err("search should be disabled"), "feature-not-implemented");
 }
 
 #[tokio::test]
@@ -517,7 +517,7 @@ async fn a_search_reaches_the_beginning_of_a_long_archive() {
                 format!("<message type='chat'><body>{text} {number}</body></message>"),
             )
         };
-        log.append(row).expect("the queue has room");
+        log.append(row).expect("queue should have capacity");
     }
     let seldom = query(&mut romeo, &[(FIELD, "seldom")], "<before/>")
         .await
@@ -529,7 +529,7 @@ async fn a_search_reaches_the_beginning_of_a_long_archive() {
         .expect("a page");
     assert_eq!(often.texts(), ["often 1098", "often 1099"]);
     assert!(!often.is_complete());
-    // The index has only the beginnings of these words, which are the same.
+    // The index truncates both words to the same prefix.
     for (end, expected) in [("o", vec![format!("{long} 0")]), ("x", Vec::new())] {
         let word = format!("{}{end}", &long[..90]);
         let page = query(&mut romeo, &[(FIELD, word.as_str())], "<before/>").await;
@@ -576,10 +576,10 @@ async fn archived_messages_are_deleted_after_their_time() {
         max_messages: 2,
     };
     let log = harness.router.storage().log();
-    log.flush().await.expect("the database answers");
-    log.apply_archive_limits(limits).await.expect("the database answers");
+    log.flush().await.expect("database call should succeed");
+    log.apply_archive_limits(limits).await.expect("database call should succeed");
     assert_eq!(all(&mut romeo).await, ["two", "three"]);
-    // Offline messages wait for as long as it takes.
+    // Retention limits do not apply to undelivered messages.
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
     assert_eq!(messages(&mut juliet), ["one", "two", "three"]);
@@ -589,13 +589,13 @@ fn retraction(to: &str, id: &str) -> String {
     format!("<message type='chat' to='{to}'><retract xmlns='urn:xmpp:message-retract:1' id='{id}'/></message>")
 }
 
-/// Whether an archive has a message with this text.
+/// Returns whether any message in the client's archive contains `text`.
 async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
     harness.settled().await;
     let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
     let everything = storage::ArchiveFilter::default();
     let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;
-    let rows = rows.expect("the database answers");
+    let rows = rows.expect("database call should succeed");
     rows.iter()
         .any(|row| String::from_utf8_lossy(&row.stanza).contains(text))
 }
@@ -630,7 +630,7 @@ async fn a_message_is_retracted_however_many_have_followed_it() {
             is_delivered: true,
             ..StoredMessage::received(juliet.session.account.id, log.next_id(), ROMEO, stanza)
         };
-        log.append(row).expect("the queue has room");
+        log.append(row).expect("queue should have capacity");
     }
     romeo.sends(&retraction("juliet@localhost", "0")).await;
     assert!(!has(&harness, &juliet, "text 0.").await && has(&harness, &juliet, "text 1.").await);
@@ -657,7 +657,7 @@ async fn an_occupant_retracts_only_own_private_messages() {
 async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
     let mut settings = Settings::default();
     settings.archive.stranger_bytes = 1 << 20;
-    // The client acknowledges nothing, and this quota must not refuse the flood.
+    // The client never acks, so raise the offline quota to keep it from rejecting the flood.
     settings.offline.max_bytes = 1 << 30;
     let harness = Harness::with(settings).await;
     let mut romeo = harness.online(ROMEO).await;

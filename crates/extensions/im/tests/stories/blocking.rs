@@ -149,7 +149,7 @@ fn items(jids: &[String]) -> String {
     jids.iter().map(|jid| format!("<item jid='{jid}'/>")).collect()
 }
 
-/// The JIDs on the account's block list.
+/// Fetches the JIDs on the account's blocklist.
 async fn listed(client: &mut Client) -> Vec<String> {
     client
         .sends("<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
@@ -164,14 +164,14 @@ async fn listed(client: &mut Client) -> Vec<String> {
         .collect()
 }
 
-/// Other servers accept such addresses, and rules change.
+/// Such JIDs can exist because other XMPP servers accept them and validation rules change over time.
 #[tokio::test]
 async fn blocked_addresses_that_the_present_rules_refuse_can_be_unblocked() {
     let harness = Harness::open().await;
     let account = harness.account("juliet@localhost").await;
     let old = ["spam@example.net:5222", "tybalt@localhost"];
     let blocking = harness.router.storage().blocking();
-    blocking.add(account.id, &old, 10).await.expect("the database answers");
+    blocking.add(account.id, &old, 10).await.expect("database call should succeed");
     let mut juliet = harness.online(JULIET).await;
     assert_eq!(listed(&mut juliet).await, old);
     let unblock =
@@ -185,7 +185,7 @@ async fn blocked_addresses_that_the_present_rules_refuse_can_be_unblocked() {
     assert_eq!(listed(&mut juliet).await, ["tybalt@localhost"]);
     juliet.sends(unblock).await;
     let answer = juliet.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-    assert!(answer.contains("<jid-malformed "), "it is not on the list: {answer}");
+    assert!(answer.contains("<jid-malformed "), "unlisted invalid JID should be rejected: {answer}");
 }
 
 #[tokio::test]
@@ -201,7 +201,7 @@ async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
     })
     .await;
     let (mut juliet, mut romeo) = (harness.online(JULIET).await, harness.online(ROMEO).await);
-    // A mix of accounts, resources and hosts. Romeo is the last one.
+    // A mix of bare JIDs, full JIDs and domains, with Romeo last.
     let mut all: Vec<String> = (1..MANY)
         .map(|number| match number % 3 {
             0 => format!("bravo{number}@localhost"),
@@ -230,7 +230,7 @@ async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
     assert!(
         juliet
             .next_stanza()
-            .expect("an answer")
+            .expect("a response")
             .to_xml()
             .contains("<policy-violation ")
     );
@@ -273,7 +273,7 @@ async fn a_blocked_contact_can_send_no_stanza_of_any_kind() {
             let shown = to.to_lowercase();
             for kind in ["normal", "chat", "groupchat"] {
                 if kind == "groupchat" && blocked.contains('/') {
-                    // It is taken for the message of a blocked nickname.
+                    // This would be treated as coming from a blocked room occupant, and dropped without an error.
                     continue;
                 }
                 romeo
@@ -305,7 +305,7 @@ async fn a_blocked_contact_can_send_no_stanza_of_any_kind() {
             romeo
                 .sends(&format!("<message type='error' to='{to}'><body>hi</body></message>"))
                 .await;
-            // He receives pushes of his own roster, which his requests change.
+            // Romeo receives only the roster pushes caused by his own subscription stanzas.
             let received: Vec<String> = std::iter::from_fn(|| romeo.next_stanza())
                 .map(|stanza| stanza.to_xml())
                 .collect();
@@ -514,11 +514,11 @@ async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
                 "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='{jid}'>{report}</item></block></iq>"
             ))
             .await;
-        let received = juliet.next_stanza().expect("an answer").to_element();
+        let received = juliet.next_stanza().expect("a response").to_element();
         assert_eq!(received.get("type"), Some(answer), "{jid}");
     }
     let stored = harness.router.storage().reports().list("localhost", None, 10).await;
-    let stored = stored.expect("the database answers");
+    let stored = stored.expect("database call should succeed");
     let stored: Vec<_> = stored
         .iter()
         .map(|sent| {
@@ -533,7 +533,7 @@ async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
     assert_eq!(stored, [("juliet", "romeo@localhost", "spam", "Buy!")]);
 }
 
-/// Many rooms remove an occupant whose server answers with an error.
+/// Many rooms kick an occupant whose server returns an error.
 #[tokio::test]
 async fn messages_of_a_blocked_nickname_get_no_error_and_those_of_a_blocked_room_do() {
     let harness = Harness::open().await;

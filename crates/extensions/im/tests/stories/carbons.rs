@@ -1,4 +1,4 @@
-//! XEP-0280: Message Carbons. Every client of an account has the whole conversation, and no message twice.
+//! XEP-0280: Message Carbons. Each of an account's clients sees the whole conversation, without duplicates.
 
 use im::{OfflinePolicy, OfflineSettings};
 use protocol::ns;
@@ -9,7 +9,7 @@ use crate::offline::{JULIET, ROMEO, messages, says, with};
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 const DISABLE: &str = "<iq type='set' id='c'><disable xmlns='urn:xmpp:carbons:2'/></iq>";
 
-/// Binds a client that gets copies. Without a priority it is not available.
+/// Binds a client with carbons enabled. The client stays unavailable if `priority` is `None`.
 async fn client(harness: &Harness, full: &str, priority: Option<i8>) -> Client {
     let mut client = harness.client(full).await;
     client.sends(ENABLE).await;
@@ -21,7 +21,7 @@ async fn client(harness: &Harness, full: &str, priority: Option<i8>) -> Client {
     client
 }
 
-/// What a client has received: `m` is the message itself, `r` a copy of a received one, `s` a copy of a sent one.
+/// Drains the client's messages, summarizing each as `m` (original), `r` (received carbon) or `s` (sent carbon).
 fn received(client: &mut Client) -> String {
     let all = std::iter::from_fn(|| client.next_stanza());
     all.filter(|stanza| stanza.kind.name() == "message")
@@ -48,7 +48,7 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
     for juliet in &mut juliets {
         juliet.skips();
     }
-    // The sender: Romeo, or one of Juliet's clients by its index.
+    // The first column is the sender: `None` for Romeo, or the index of one of Juliet's clients.
     let table = [
         (
             None,
@@ -110,7 +110,7 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
             "<body>x</body>",
             ["s", "", "", "s", "s"],
         ),
-        // It answers the message of which the others have copies.
+        // This error refers to the message that the other clients have just received as a carbon.
         (
             None,
             "type='error' id='1' to='juliet@localhost/p0'",
@@ -123,7 +123,7 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
             "<body>x</body><no-copy xmlns='urn:xmpp:hints'/>",
             ["", "", "", "", ""],
         ),
-        // Clients that take no messages themselves.
+        // Sent by clients that are not eligible to receive messages.
         (
             Some(3),
             "type='chat' to='romeo@localhost'",
@@ -136,7 +136,7 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
             "<body>x</body>",
             ["s", "s", "", "s", ""],
         ),
-        // Messages to herself.
+        // Messages from Juliet to herself.
         (
             Some(0),
             "type='chat' to='juliet@localhost'",
@@ -169,8 +169,8 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
     }
 }
 
-/// §6.1: copies do not depend on the priority. RFC 6121 §8.5.2.1.1 says who gets the message itself: the next client that
-/// takes messages. It gets those of which it has no copy.
+/// Carbons ignore priority (§6.1). The originals go to the next client that becomes eligible (RFC 6121 §8.5.2.1.1),
+/// except for those it has already received as carbons.
 #[tokio::test]
 async fn clients_that_take_no_messages_get_copies_of_those_that_wait() {
     for (next, expected) in [(0, "m"), (1, "m"), (2, "mmm")] {
@@ -220,7 +220,7 @@ async fn nobody_gets_a_copy_of_a_message_that_is_returned() {
     assert_eq!(received(&mut negative), "");
 }
 
-/// Otherwise it would be lost if the copy did not arrive.
+/// With no archive to fall back on, the message would otherwise be lost if the carbon failed to arrive.
 #[tokio::test]
 async fn a_message_without_a_place_in_the_archive_is_sent_after_its_copy() {
     let harness = Harness::open().await;
@@ -238,7 +238,7 @@ async fn a_message_without_a_place_in_the_archive_is_sent_after_its_copy() {
             .is_some_and(|message| message.has("body", ns::CLIENT))
     );
     assert!(id.is_some());
-    assert_eq!(juliet.stanza_id(), id, "the client knows it by that");
+    assert_eq!(juliet.stanza_id(), id, "the client should be able to deduplicate by ID");
 }
 
 #[tokio::test]
@@ -262,12 +262,12 @@ async fn a_copy_has_the_whole_message_and_comes_from_the_own_account() {
     };
     phone.receives(&copy("received", ROMEO, JULIET));
     assert!(id.is_some());
-    assert_eq!(phone.stanza_id(), id, "it is the same message");
+    assert_eq!(phone.stanza_id(), id, "the carbon should have the original's ID");
     balcony
         .sends("<message type='chat' id='1' to='romeo@localhost'><body>hi</body></message>")
         .await;
     phone.receives(&copy("sent", JULIET, "romeo@localhost"));
-    assert!(phone.stanza_id() > id, "it has the id of her archive");
+    assert!(phone.stanza_id() > id, "the carbon should have an ID from Juliet's archive");
 }
 
 #[tokio::test]
@@ -313,7 +313,7 @@ async fn a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_los
         assert_eq!(
             waiting,
             usize::from(!is_acknowledged),
-            "nobody has acknowledged it: {is_acknowledged}"
+            "the message should stay queued only if unacked (acked: {is_acknowledged})"
         );
     }
 }
@@ -333,7 +333,7 @@ async fn copies_wait_for_a_client_without_a_connection() {
     assert_eq!(received(&mut phone), "rs");
     phone.drop_connection().await;
     harness.settled().await;
-    assert_eq!(received(&mut laptop), "", "copies are not sent again");
+    assert_eq!(received(&mut laptop), "", "carbons should not be redelivered");
 }
 
 #[tokio::test]
@@ -355,7 +355,7 @@ async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
         assert_eq!(received(&mut laptop), "m");
         assert_eq!(received(&mut phone), expected, "{request}");
     }
-    // Nobody switches them on for another.
+    // One user cannot toggle carbons for another.
     romeo.skips();
     romeo
         .sends("<iq type='set' id='c' to='juliet@localhost'><disable xmlns='urn:xmpp:carbons:2'/></iq>")

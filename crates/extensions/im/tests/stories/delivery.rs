@@ -1,4 +1,4 @@
-//! RFC 6121 §8.5: delivery of messages and IQs, by type and by the priorities of the account's clients.
+//! RFC 6121 §8.5: stanza delivery rules, by stanza type and the recipient's resource priorities.
 
 use testkit::{
     refusals::refused,
@@ -7,7 +7,7 @@ use testkit::{
 
 const ROMEO: &str = "romeo@localhost/orchard";
 
-/// Juliet's clients: `silent` is bound but not available; the others have these priorities and are named by index.
+/// Binds Juliet's clients: an unavailable one named `silent`, then one per priority, named by its index.
 async fn juliets(harness: &Harness, priorities: &[i8]) -> Vec<Client> {
     let mut clients = vec![harness.client("juliet@localhost/silent").await];
     for (index, priority) in priorities.iter().enumerate() {
@@ -23,11 +23,11 @@ async fn juliets(harness: &Harness, priorities: &[i8]) -> Vec<Client> {
     clients
 }
 
-/// Types of messages, in the order of the table below.
+/// Message types, in the column order of the table below.
 const TYPES: [&str; 5] = ["normal", "chat", "groupchat", "headline", "error"];
 
-/// Sends a message of each type to `to`. Returns for each the clients of Juliet that get it (by resource), or `O` if it
-/// is stored, `E` if its sender gets an error, and nothing if it is dropped. Without `priorities` Juliet is offline.
+/// Sends one message of each type to `to` and returns the outcomes. Each is a list of the receiving resources, `O`
+/// (stored offline), `E` (bounced) or empty (dropped). Juliet is offline if `priorities` is `None`.
 async fn deliveries(priorities: Option<&[i8]>, to: &str) -> Vec<String> {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
@@ -72,7 +72,8 @@ async fn deliveries(priorities: Option<&[i8]>, to: &str) -> Vec<String> {
     deliveries
 }
 
-/// §8.5.4. Where the table allows an error or silence, the sender gets an error, but none for a headline.
+/// Follows the table in §8.5.4. Where it allows either an error or a silent drop, we return an error, except for
+/// headlines.
 #[tokio::test]
 async fn messages_are_delivered_as_the_table_of_the_rfc_says() {
     type Row = (Option<&'static [i8]>, &'static str, [&'static str; 5]);
@@ -89,11 +90,11 @@ async fn messages_are_delivered_as_the_table_of_the_rfc_says() {
         (Some(&[-1, -128]), "juliet@localhost", ["O", "O", "E", "", ""]),
         (Some(&[-1, -128]), "juliet@localhost/0", ["0"; 5]),
         (Some(&[-1, -128]), "juliet@localhost/x", ["E", "O", "E", "", ""]),
-        // One priority that is not negative.
+        // A single non-negative priority.
         (Some(&[0]), "juliet@localhost", ["0", "0", "E", "0", ""]),
         (Some(&[0]), "juliet@localhost/0", ["0"; 5]),
         (Some(&[0]), "juliet@localhost/x", ["E", "0", "E", "", ""]),
-        // Several: the highest one decides, but headlines go to all.
+        // Multiple resources: the highest priority wins, but headlines go to every non-negative one.
         (Some(&[1, 5, -1, 0]), "juliet@localhost", ["1", "1", "E", "0 1 3", ""]),
         (Some(&[2, 2, 1]), "juliet@localhost", ["0 1", "0 1", "E", "0 1 2", ""]),
         (Some(&[1, 5, -1, 0]), "juliet@localhost/2", ["2"; 5]),
@@ -205,7 +206,7 @@ async fn messages_to_other_domains_and_to_the_server_itself_are_refused() {
         let message = format!("<message id='m' to='{to}'><body>hi</body></message>");
         assert_eq!(refused(&mut romeo, &message).await.as_str(), condition, "{to}");
     }
-    // The second host of this server is reachable.
+    // The server's other virtual host is reachable.
     let mut nurse = harness.online("nurse@example.net/house").await;
     romeo
         .sends("<message to='nurse@example.net'><body>hi</body></message>")

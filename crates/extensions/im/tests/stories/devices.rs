@@ -11,12 +11,12 @@ use testkit::{
 const JULIET: &str = "juliet@localhost/balcony";
 const CAM: &str = "urn:xmpp:cam:0";
 
-/// The listed clients.
+/// Fetches the account's client list.
 async fn clients(juliet: &mut Client) -> Vec<Element> {
     juliet
         .sends("<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>")
         .await;
-    let answer = juliet.next_stanza().expect("an answer");
+    let answer = juliet.next_stanza().expect("a response");
     let list = answer.find("clients", CAM).expect("the list").to_element();
     list.elements().cloned().collect()
 }
@@ -42,11 +42,11 @@ async fn a_user_sees_connected_clients_and_those_that_can_log_in() {
     chamber.leaves().await;
     let listed = clients(&mut juliet).await;
     let connected: Vec<&str> = listed.iter().filter_map(|client| client.get("connected")).collect();
-    assert_eq!(connected, ["true", "false"], "the last used one is the first");
+    assert_eq!(connected, ["true", "false"], "the most recently used client should come first");
     for client in &listed {
         assert!(has(client, "auth", "password"), "{}", client.to_xml());
     }
-    let agent = listed[1].find("user-agent", CAM).expect("its software");
+    let agent = listed[1].find("user-agent", CAM).expect("a user agent");
     assert_eq!(
         agent.find("uri", CAM).map(Element::own_text).as_deref(),
         Some("https://gajim.org")
@@ -69,7 +69,7 @@ async fn a_client_with_a_token_is_logged_out() {
         revocations_version: 0,
     };
     let issued = storage.tokens().issue(account.id, "agent", &token, None).await;
-    assert!(issued.expect("the database answers"));
+    assert!(issued.expect("database call should succeed"));
     let used = DeviceUse {
         client: "agent".to_owned(),
         resource: "phone".to_owned(),
@@ -79,7 +79,7 @@ async fn a_client_with_a_token_is_logged_out() {
         at: storage::time(1),
     };
     let recorded = storage.devices().record(&[(account.id, used)]).await;
-    recorded.expect("the database answers");
+    recorded.expect("database call should succeed");
     let listed = clients(&mut juliet).await;
     let with_token = listed
         .iter()
@@ -91,12 +91,12 @@ async fn a_client_with_a_token_is_logged_out() {
     juliet
         .asks(&revoke, &format!("<iq type='result' id='r' to='{JULIET}'/>"))
         .await;
-    let reason = phone.close_error().expect("its stream is closed");
+    let reason = phone.close_error().expect("the stream should be closed");
     assert_eq!(reason.condition, StreamCondition::NotAuthorized);
-    let profile = account.profile(storage).await.expect("the database answers");
+    let profile = account.profile(storage).await.expect("database call should succeed");
     assert!(profile.push().is_empty());
     let left = storage.tokens().find(account.id, "agent").await;
-    assert!(left.expect("the database answers").is_empty());
+    assert!(left.expect("database call should succeed").is_empty());
     assert_eq!(refused(&mut juliet, &revoke).await, Condition::ItemNotFound);
 }
 
@@ -110,7 +110,7 @@ async fn a_client_that_knows_the_password_stays() {
         juliet
             .sends(&format!("<iq type='set' id='r'><revoke xmlns='{CAM}' id='{id}'/></iq>"))
             .await;
-        let answer = juliet.next_stanza().expect("an answer").to_xml();
+        let answer = juliet.next_stanza().expect("a response").to_xml();
         assert!(answer.contains("<password-reset-required "), "{answer}");
     }
     assert_eq!(chamber.close_error(), None);
@@ -140,10 +140,10 @@ async fn an_operator_can_forbid_the_list() {
     assert_eq!(refused(&mut juliet, list).await, Condition::ServiceUnavailable);
     let account = harness.account("juliet@localhost").await;
     let stored = harness.router.storage().devices().list(account.id).await;
-    assert!(stored.expect("the database answers").is_empty());
+    assert!(stored.expect("database call should succeed").is_empty());
 }
 
-// The listing story is left out: other nodes batch their device writes, so the list lags by up to a second.
+// The listing story is omitted: other nodes batch their device writes, so the list lags by up to a second.
 testkit::across_nodes![
     a_client_with_a_token_is_logged_out,
     a_client_that_knows_the_password_stays,

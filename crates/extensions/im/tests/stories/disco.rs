@@ -22,7 +22,7 @@ async fn info(client: &mut Client, to: &str, node: &str) -> Option<Info> {
 async fn the_server_lists_its_identity_and_features() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let info = info(&mut romeo, "localhost", "").await.expect("an answer");
+    let info = info(&mut romeo, "localhost", "").await.expect("a response");
     assert_eq!(info.identities, [Identity::new("server", "im", "Hearth")]);
     for var in [
         "http://jabber.org/protocol/caps",
@@ -60,7 +60,7 @@ async fn the_server_describes_its_software_with_the_version_if_the_setting_allow
             }
             .into(),
         );
-        let info = info(&mut romeo, "localhost", "").await.expect("an answer");
+        let info = info(&mut romeo, "localhost", "").await.expect("a response");
         let [form] = info.forms.as_slice() else {
             panic!("{:?}", info.forms)
         };
@@ -111,7 +111,7 @@ async fn contact_addresses_are_published_as_configured() {
         }
         .into(),
     );
-    let info = info(&mut romeo, "localhost", "").await.expect("an answer");
+    let info = info(&mut romeo, "localhost", "").await.expect("a response");
     let form = &info.forms[0];
     assert_eq!(form.form_type(), Some("http://jabber.org/network/serverinfo"));
     assert_eq!(
@@ -136,7 +136,7 @@ async fn clients_learn_where_to_read_about_an_outage() {
         }
         .into(),
     );
-    let info = info(&mut romeo, "localhost", "").await.expect("an answer");
+    let info = info(&mut romeo, "localhost", "").await.expect("a response");
     let form = &info.forms[0];
     assert_eq!(form.form_type(), Some("urn:xmpp:sos:0"));
     assert_eq!(
@@ -161,7 +161,7 @@ async fn the_capabilities_hash_of_the_stream_matches_disco_info() {
             }
             .into(),
         );
-        let published = info(&mut romeo, "localhost", "").await.expect("an answer");
+        let published = info(&mut romeo, "localhost", "").await.expect("a response");
         let offered = harness.router.features().stream_features("localhost");
         let caps = offered.iter().filter_map(Caps::parse).next().expect("capabilities");
         assert_eq!(published.verification(), Some(caps.ver.clone()));
@@ -170,7 +170,7 @@ async fn the_capabilities_hash_of_the_stream_matches_disco_info() {
         let node = format!("{}#{}", caps.node, caps.ver);
         let again = info(&mut romeo, "localhost", &format!("node='{node}'"))
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(
             again,
             Info {
@@ -205,7 +205,7 @@ async fn an_account_answers_disco_info_to_contacts_and_itself_only() {
     let mut romeo = harness.client(ROMEO).await;
     let mut tybalt = harness.client("tybalt@localhost/street").await;
     for to in ["romeo@localhost", "juliet@localhost"] {
-        let info = info(&mut romeo, to, "").await.expect("an answer");
+        let info = info(&mut romeo, to, "").await.expect("a response");
         assert_eq!(
             (info.identities[0].category.as_str(), info.identities[0].kind.as_str()),
             ("account", "registered")
@@ -236,8 +236,8 @@ async fn only_what_is_answered_is_announced() {
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
     let has = |info: &Info, var: &str| info.features.iter().any(|feature| feature == var);
-    let own = info(&mut romeo, "romeo@localhost", "").await.expect("an answer");
-    let hers = info(&mut romeo, "juliet@localhost", "").await.expect("an answer");
+    let own = info(&mut romeo, "romeo@localhost", "").await.expect("a response");
+    let hers = info(&mut romeo, "juliet@localhost", "").await.expect("a response");
     for (var, is_for_others) in [
         ("vcard-temp", true),
         ("urn:xmpp:sid:0", true),
@@ -260,7 +260,7 @@ async fn only_what_is_answered_is_announced() {
         }
         .into(),
     );
-    let server = info(&mut romeo, "localhost", "").await.expect("an answer");
+    let server = info(&mut romeo, "localhost", "").await.expect("a response");
     assert!(!has(&server, "jabber:iq:register"));
 }
 
@@ -268,7 +268,7 @@ async fn only_what_is_answered_is_announced() {
 async fn an_anonymous_user_has_an_anonymous_account_identity() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
-    let info = info(&mut guest, "guest@localhost", "").await.expect("an answer");
+    let info = info(&mut guest, "guest@localhost", "").await.expect("a response");
     assert_eq!(info.identities[0].kind, "anonymous");
 }
 

@@ -7,7 +7,7 @@ use testkit::test_router::{Client, Harness};
 const ROMEO: &str = "romeo@localhost/orchard";
 const SERVICES: &str = "<services xmlns='urn:xmpp:extdisco:2'/>";
 
-/// A router that knows a STUN and two TURN servers.
+/// Creates a harness configured with one STUN server and two TURN servers.
 async fn harness(secret: Option<&str>) -> Harness {
     let uris = [
         "stun:calls.example.org",
@@ -15,7 +15,7 @@ async fn harness(secret: Option<&str>) -> Harness {
         "turns:calls.example.org:443",
     ];
     let external_services = ExternalServiceSettings {
-        servers: uris.iter().map(|uri| uri.parse().expect("it is valid")).collect(),
+        servers: uris.iter().map(|uri| uri.parse().expect("URI should be valid")).collect(),
         secret: secret.map(str::to_owned),
         ..ExternalServiceSettings::default()
     };
@@ -33,7 +33,7 @@ async fn ask(client: &mut Client, payload: &str) -> Element {
     client.next_stanza().expect("every request has a response").to_element()
 }
 
-/// The services in an answer: type, port, and whether there are credentials that the secret confirms.
+/// Returns each listed service's type and port, and whether it has credentials that match the shared secret.
 fn services(answer: &Element) -> Vec<(String, String, bool)> {
     let attr = |service: &Element, name: &str| service.get(name).unwrap_or_default().to_owned();
     let found = answer.elements().flat_map(Element::elements);
@@ -136,13 +136,13 @@ async fn without_a_secret_there_are_no_credentials() {
 async fn other_servers_users_do_not_learn_the_servers_for_calls() {
     let harness = harness(Some("north")).await;
     let mut romeo = harness.client(ROMEO).await;
-    // The answer would go to another server. So the stranger has the address of a local client here.
+    // Use a local client's JID as the remote sender so that the response can be observed.
     harness
         .arrives(&format!(
             "<iq type='get' id='s' from='{ROMEO}' to='localhost'>{SERVICES}</iq>"
         ))
         .await;
-    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    let answer = romeo.next_stanza().expect("a response").to_xml();
     assert!(
         answer.contains("<forbidden ") && !answer.contains("calls.example.org"),
         "{answer}"

@@ -1,4 +1,4 @@
-//! XEP-0363: users get addresses for uploads from the service of their host.
+//! XEP-0363: users request upload slots from their host's upload service.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ fn request(to: &str, attributes: &str) -> String {
 async fn answer(client: &mut Client, request: &str) -> String {
     client.sends(request).await;
     let answer = client.next_stanza().map(|stanza| stanza.to_xml());
-    answer.unwrap_or_else(|| panic!("no answer to {request}"))
+    answer.unwrap_or_else(|| panic!("no response to {request}"))
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_user_finds_the_service_and_gets_a_slot() {
     let slot = answer(&mut romeo, &slot).await;
     assert!(slot.contains("type='result'"), "{slot}");
     let address = |name: &str| {
-        let (_, rest) = slot.split_once(&format!("<{name} url='")).expect("an address");
+        let (_, rest) = slot.split_once(&format!("<{name} url='")).expect("a URL");
         rest.split('\'').next().unwrap_or_default().to_owned()
     };
     let (put, get) = (address("put"), address("get"));
@@ -126,7 +126,7 @@ async fn refused_slots_say_why() {
             "<not-acceptable",
         ),
         (upload, "size='5'", "<bad-request"),
-        // The service of another host.
+        // Another host's service.
         (
             "upload.example.net",
             "filename='a' size='5' content-type='image/png'",

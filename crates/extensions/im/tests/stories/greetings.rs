@@ -1,4 +1,4 @@
-//! The message of the day, and the welcome message.
+//! Delivery of the message of the day (MOTD) and the welcome message.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ async fn set(harness: &Harness, welcome_message: &str, message_of_the_day: &str)
     harness.announce_settings().await;
 }
 
-/// Binds a client and makes it available, without reading what it gets.
+/// Binds a client and makes it available, leaving its inbox unread.
 async fn log_in(harness: &Harness, full: &str) -> Client {
     let mut client = harness.client(full).await;
     client.sends("<presence/>").await;
     client
 }
 
-/// Texts of all messages that arrived.
+/// Drains the client's stanzas and returns the message bodies.
 fn texts(client: &mut Client) -> Vec<String> {
     let stanzas = std::iter::from_fn(|| client.next_stanza());
     stanzas
@@ -39,14 +39,14 @@ async fn each_user_gets_the_message_of_the_day_once() {
     assert!(texts(&mut juliet).is_empty());
     set(&harness, "", "Tea at four\r\nin the garden").await;
     let tea = ["Tea at four\nin the garden"];
-    assert_eq!(texts(&mut juliet), tea, "she is online");
+    assert_eq!(texts(&mut juliet), tea, "online users should get the MOTD immediately");
     set(&harness, "", "Tea at four\r\nin the garden").await;
     assert!(texts(&mut juliet).is_empty());
     juliet.leaves().await;
     let mut juliet = log_in(&harness, "juliet@localhost/balcony").await;
     assert!(texts(&mut juliet).is_empty());
     let mut romeo = log_in(&harness, "romeo@example.net/orchard").await;
-    assert_eq!(texts(&mut romeo), tea, "he comes later");
+    assert_eq!(texts(&mut romeo), tea, "other users should get the MOTD at login");
     let mut guest = harness.guest("guest@localhost/x").await;
     guest.sends("<presence/>").await;
     assert!(texts(&mut guest).is_empty());
@@ -61,14 +61,14 @@ async fn each_user_gets_the_message_of_the_day_once() {
 async fn only_new_users_are_welcomed() {
     let harness = Harness::open().await;
     log_in(&harness, "romeo@localhost/orchard").await.leaves().await;
-    // The time of the logout is written with the message log.
+    // Logout times are written along with the message log.
     harness
         .router
         .storage()
         .log()
         .flush()
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     set(&harness, "Welcome!", "").await;
     let mut romeo = log_in(&harness, "romeo@localhost/orchard").await;
     assert!(texts(&mut romeo).is_empty());

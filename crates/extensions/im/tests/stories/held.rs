@@ -1,6 +1,6 @@
-//! The policy of a host or a user that refuses or holds the messages of strangers.
+//! Per-host and per-user policies that reject or hold messages from strangers.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::sync::{
     Arc,
@@ -43,7 +43,7 @@ async fn set_user(harness: &Harness, policy: Option<StrangerPolicy>) {
     harness.router.accounts().reload_profile(JULIET);
 }
 
-/// A host with this policy, at which Juliet is online.
+/// Creates a harness whose host uses `policy`, with Juliet online.
 async fn open(policy: StrangerPolicy) -> (Harness, OtherServers, Client) {
     let harness = Harness::open().await;
     set_host(&harness, policy).await;
@@ -71,14 +71,14 @@ async fn release(harness: &Harness) -> Released {
         .unwrap()
 }
 
-/// Messages that a client has got: those of the server, and the others.
+/// Drains the client's messages and splits them into server notices and all others.
 fn messages(client: &mut Client) -> (Vec<Stanza>, Vec<Stanza>) {
     let all = std::iter::from_fn(|| client.next_stanza());
     let messages = all.filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
     messages.partition(|message| message.from.as_ref().unwrap().as_str() == "localhost")
 }
 
-/// What has become of one message: `delivered`, `held`, `refused` or `dropped`.
+/// Determines whether the last message was "delivered", "held", "refused" or "dropped".
 async fn fate(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
     let id = juliet.session.account.id;
     let held = harness.router.storage().held().discard(id, None).await.unwrap();
@@ -149,7 +149,7 @@ async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
             "held",
         ),
         ("normal", "room@muc.big.example", invite("other@big.example"), "held"),
-        // A room speaks only for the users of its own server.
+        // A room can vouch only for users of its own server.
         (
             "normal",
             "room@muc.big.example",
@@ -173,7 +173,7 @@ async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
             format!("<composing xmlns='{}'/>", ns::CHAT_STATES),
             "dropped",
         ),
-        // The user may have asked for these.
+        // The user may have solicited these.
         ("headline", "pubsub.big.example", EVENT.to_owned(), "delivered"),
         ("error", SELLER, String::new(), "delivered"),
     ] {
@@ -183,7 +183,7 @@ async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
     }
 }
 
-/// Stands for the rooms of this server.
+/// A stand-in for the local MUC service.
 struct Rooms;
 
 #[async_trait]
@@ -367,7 +367,7 @@ async fn floods_leave_room_for_other_senders_other_domains_and_colleagues() {
     assert_eq!(flood(35, &|n| format!("a@s{n}.spam.example")).await, (30, 5));
     assert_eq!(flood(330, &|n| format!("a@spam{n}.example")).await, (325, 5));
     assert_eq!(flood(1, &|_| "paris@localhost".to_owned()).await, (1, 0));
-    // The share of strangers in the offline messages does not apply to those that the user wants.
+    // Messages that the user releases are exempt from the offline quota for strangers.
     let released = release(&harness).await;
     assert_eq!((released.delivered, released.kept), (376, 0));
 }

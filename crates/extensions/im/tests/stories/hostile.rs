@@ -1,4 +1,4 @@
-//! Requests for archives and for uploads with invalid or very long content, and clients that read nothing.
+//! Invalid, oversized and unauthorized archive requests, and clients that never read.
 
 use protocol::{Condition, Element, MessageType, Stanza, ns};
 use router::{Delivery, INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
@@ -14,7 +14,7 @@ fn page(rsm: &str) -> String {
     query("", &format!("<set xmlns='http://jabber.org/protocol/rsm'>{rsm}</set>"))
 }
 
-/// Query with one field, which may have many values.
+/// Builds a query with a single, possibly multi-valued, form field.
 fn field(var: &str, values: &[&str]) -> String {
     let values: String = values.iter().map(|value| format!("<value>{value}</value>")).collect();
     let form = format!(
@@ -33,7 +33,7 @@ fn preferences(attributes: &str, addresses: usize) -> String {
     )
 }
 
-/// Items 154 and 156.
+/// Security checklist items 154 and 156: hostile query parameters and oversized preferences.
 #[tokio::test]
 async fn invalid_queries_of_an_archive_are_refused_with_their_condition() {
     let harness = Harness::open().await;
@@ -63,7 +63,7 @@ async fn invalid_queries_of_an_archive_are_refused_with_their_condition() {
     }
 }
 
-/// Item 153: nobody reads the archive of another, or learns by it who has an account.
+/// Security checklist item 153: users can neither read another's archive nor use the error to enumerate accounts.
 #[tokio::test]
 async fn the_archive_of_another_is_refused_whether_or_not_there_is_one() {
     let harness = Harness::open().await;

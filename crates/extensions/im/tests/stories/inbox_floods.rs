@@ -1,6 +1,6 @@
-//! Floods for a client that reads slowly. It must keep its session, and get what others send.
+//! Floods aimed at a slow client, which must keep its session and still receive stanzas from other senders.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use im::Settings;
 use protocol::{Condition, StanzaError};
@@ -14,7 +14,7 @@ use crate::offline::{JULIET, ROMEO, says};
 
 const PING: &str = "<iq type='get' id='ping' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>";
 
-/// Juliet, who reads nothing. Romeo is her contact, and everybody may send her requests.
+/// Sets up Juliet as a client that does not read, with Romeo as her contact and IQs allowed from any sender.
 async fn victim(inbox_stanzas: usize) -> (Harness, OtherServers, Client) {
     let mut bounds = router::Settings {
         inbox_stanzas,
@@ -27,7 +27,7 @@ async fn victim(inbox_stanzas: usize) -> (Harness, OtherServers, Client) {
     (harness, others, juliet)
 }
 
-/// All that the client receives, also from the log.
+/// Drains the client's stanzas, including any that overflowed to the log.
 async fn read_all(harness: &Harness, client: &mut Client) -> Vec<String> {
     let mut all = Vec::new();
     loop {
@@ -181,7 +181,7 @@ async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
     ));
     others.receive_nothing();
     let all = read_all(&harness, &mut juliet).await;
-    assert!(has(&all, "early 19"), "presence leaves room for messages");
+    assert!(has(&all, "early 19"), "presence should leave inbox space for messages");
     assert_eq!(all.iter().filter(|xml| xml.contains("code='333'")).count(), 1);
 }
 

@@ -1,4 +1,4 @@
-//! XEP-0379: people with an invitation of a user become contacts without being asked again.
+//! XEP-0379: subscription requests that carry a user's invitation token are approved without prompting that user.
 
 use storage::InvitationPurpose;
 use testkit::{invitations::invite, test_router::Harness};
@@ -40,7 +40,7 @@ async fn a_request_with_a_token_is_approved_and_answered_with_a_request() {
         .collect();
     assert!(
         !pushed.iter().any(|xml| xml.contains("type='subscribe'")),
-        "romeo is not asked: {pushed:#?}"
+        "Romeo should not be prompted: {pushed:#?}"
     );
     juliet.sends("<presence to='romeo@localhost' type='subscribed'/>").await;
     romeo.skips();

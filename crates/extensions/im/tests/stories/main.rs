@@ -1,5 +1,5 @@
-//! Stories about single features: who sends which stanza, and who receives what. Many of them check that a stanza does
-//! *not* arrive.
+//! Scenario tests ("stories") for individual features. Each sends stanzas and checks who receives them, and often who
+//! does *not*.
 
 mod archive;
 mod blocking;

@@ -10,7 +10,7 @@ const JULIET: &str = "juliet@localhost/balcony";
 const NURSE: &str = "nurse@localhost/kitchen";
 const TYBALT: &str = "tybalt@localhost/street";
 
-/// A stanza from a client to the server, with these addresses.
+/// Builds a multicast stanza addressed to the server.
 fn to_server(kind: &str, addresses: &str, body: &str) -> String {
     format!("<{kind} to='localhost'>{}{body}</{kind}>", list(addresses))
 }

@@ -37,7 +37,7 @@ fn live(text: &str) -> String {
     )
 }
 
-/// Bodies of the messages that the client has received, also of those that came as copies, without its own presence.
+/// Drains the client's stanzas and returns the message bodies, unwrapping carbons.
 pub(crate) fn messages(client: &mut Client) -> Vec<String> {
     let all = std::iter::from_fn(|| client.next_stanza());
     all.filter(|stanza| stanza.kind.name() == "message")
@@ -78,8 +78,8 @@ async fn an_imported_message_keeps_the_time_of_the_earlier_server() {
     let account = harness.account("juliet@localhost").await;
     let log = harness.router.storage().log();
     let row = StoredMessage::received(account.id, log.next_id(), "romeo@localhost", STANZA);
-    let appended = log.append(row).expect("the queue has room");
-    appended.await.expect("the database answers");
+    let appended = log.append(row).expect("queue should have capacity");
+    appended.await.expect("database call should succeed");
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
     juliet.receives(STANZA);
@@ -198,7 +198,7 @@ async fn a_message_for_a_client_that_is_logging_out_goes_to_another() {
         let mut ending = harness.client(JULIET).await;
         ending.sends("<presence><priority>5</priority></presence>").await;
         chamber.skips();
-        // Its task has stopped accepting stanzas, but the session is still registered.
+        // Simulate a session that has stopped accepting stanzas but is still registered.
         assert!(!ending.session.inbox.close_and_take().is_empty());
         says(&mut romeo, "juliet@localhost", "somebody").await;
         romeo.receives_nothing();
@@ -247,7 +247,7 @@ async fn a_message_is_acknowledged_once_it_is_durable() {
         .log()
         .usage(account.id.into())
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     assert_eq!(usage.rows, 1);
 }
 
@@ -289,7 +289,7 @@ async fn many_stored_messages_are_sent_in_batches_as_the_client_takes_them() {
         .log()
         .usage(account.id.into())
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     assert_eq!(usage.rows, 0);
 }
 
@@ -333,7 +333,7 @@ async fn messages_sent_while_the_recipient_logs_in_are_delivered_once() {
             romeo.leaves().await;
         });
         juliet.sends("<presence/>").await;
-        sending.await.expect("sending does not fail");
+        sending.await.expect("sender task should not panic");
         let expected: Vec<String> = (0..10).map(|number| number.to_string()).collect();
         assert_eq!(messages(&mut juliet), expected, "round {round}");
         juliet.leaves().await;

@@ -1,4 +1,4 @@
-//! XEP-0160: which messages are stored, and whether the others are returned or dropped.
+//! XEP-0160: which messages are stored, and whether the rest are bounced or dropped.
 
 use im::{OfflinePolicy, OfflineSettings, Settings};
 use testkit::test_router::Harness;
@@ -71,7 +71,7 @@ async fn each_policy_applies_beyond_the_quota() {
             juliet.sends("<presence/>").await;
             assert_eq!(messages(&mut juliet).len(), stored, "{policy:?} {limits:?}");
             juliet.leaves().await;
-            // After delivery there is room for new messages.
+            // Delivery frees up the quota.
             says(&mut romeo, "juliet@localhost", "again").await;
             romeo.receives_nothing();
         }
@@ -93,7 +93,7 @@ async fn one_sender_may_use_half_of_the_quota() {
             sender.receives_nothing();
         }
         says(&mut sender, "juliet@localhost", "one too many").await;
-        let answer = sender.next_stanza().expect("the message is returned");
+        let answer = sender.next_stanza().expect("the message should bounce");
         assert!(answer.kind.is_error(), "{}", answer.to_xml());
     }
 }
@@ -116,7 +116,7 @@ async fn messages_that_a_client_never_acknowledges_use_the_quota() {
     }
     let account = harness.account("juliet@localhost").await;
     let usage = harness.router.storage().log().usage(account.id.into()).await;
-    let usage = usage.expect("the database answers");
+    let usage = usage.expect("database call should succeed");
     assert!((QUOTA / 2..QUOTA).contains(&usage.rows), "{usage:?}");
     let mut paris = harness.online("paris@localhost/church").await;
     says(&mut paris, "juliet@localhost", "there is room for others").await;
@@ -150,7 +150,7 @@ async fn chat_states_headlines_and_errors_are_not_stored() {
         romeo.sends(xml).await;
         romeo.receives_nothing();
     }
-    // A text that must not be stored is returned.
+    // A message that has a body but must not be stored is bounced.
     romeo.sends("<message type='chat' id='m' to='juliet@localhost'><body>secret</body><no-store xmlns='urn:xmpp:hints'/></message>").await;
     romeo.receives(UNAVAILABLE);
     romeo

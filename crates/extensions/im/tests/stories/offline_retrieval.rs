@@ -8,7 +8,7 @@ use crate::offline::{JULIET, ROMEO, messages, says, with};
 const GET_NUMBER: &str = "<iq type='get' id='i'><query xmlns='http://jabber.org/protocol/disco#info' \
                           node='http://jabber.org/protocol/offline'/></iq>";
 
-/// Juliet is offline and has messages of Romeo with these texts.
+/// Creates a harness in which Juliet has an offline message from Romeo for each of `texts`.
 async fn with_messages(texts: &[&str]) -> Harness {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
@@ -29,7 +29,7 @@ fn number(number: usize) -> String {
     )
 }
 
-/// Nodes and senders of the listed messages.
+/// Fetches the message headers as `(node, sender)` pairs.
 async fn headers(client: &mut Client) -> Vec<(String, String)> {
     client
         .sends(
@@ -37,7 +37,7 @@ async fn headers(client: &mut Client) -> Vec<(String, String)> {
              node='http://jabber.org/protocol/offline'/></iq>",
         )
         .await;
-    let answer = client.next_stanza().expect("an answer");
+    let answer = client.next_stanza().expect("a response");
     let items = answer
         .find("query", "http://jabber.org/protocol/disco#items")
         .expect("the list")
@@ -69,7 +69,7 @@ fn viewed(text: &str, node: &str) -> String {
     )
 }
 
-/// The next messages, which a separate task sends.
+/// Waits for a background task to deliver messages, and returns their bodies.
 async fn later_messages(client: &mut Client) -> Vec<String> {
     loop {
         let found = messages(client);
@@ -88,7 +88,7 @@ async fn a_client_reads_and_deletes_single_messages() {
     let listed = headers(&mut juliet).await;
     assert!(listed.iter().all(|(_, sender)| sender == ROMEO), "{listed:?}");
     let [(one, _), (two, _)] = listed.as_slice() else {
-        panic!("two messages wait: {listed:?}");
+        panic!("expected two messages: {listed:?}");
     };
 
     commands(&mut juliet, "get", &format!("<item action='view' node='{two}'/>")).await;
@@ -102,7 +102,7 @@ async fn a_client_reads_and_deletes_single_messages() {
     juliet.receives(&done());
     for gone in [one.as_str(), "unknown"] {
         commands(&mut juliet, "get", &format!("<item action='view' node='{gone}'/>")).await;
-        let answer = juliet.next_stanza().expect("an answer").to_xml();
+        let answer = juliet.next_stanza().expect("a response").to_xml();
         assert!(answer.contains("<item-not-found "), "{gone}: {answer}");
     }
 }
@@ -121,7 +121,7 @@ async fn listed_messages_do_not_arrive_by_themselves() {
     assert_eq!(messages(&mut juliet), ["new"]);
     juliet.asks(GET_NUMBER, &number(1)).await;
 
-    // A message that was read but not removed waits again.
+    // A message that was viewed but not removed returns to the queue.
     commands(&mut juliet, "get", "<fetch/>").await;
     assert_eq!(messages(&mut juliet), ["old"]);
     juliet.leaves().await;
@@ -160,7 +160,7 @@ async fn messages_use_the_quota_until_the_client_removes_them() {
     commands(&mut juliet, "get", "<fetch/>").await;
     assert_eq!(messages(&mut juliet).len(), 2);
     says(&mut tybalt, "juliet@localhost", "too many").await;
-    let refused = tybalt.next_stanza().expect("the message is returned");
+    let refused = tybalt.next_stanza().expect("the message should bounce");
     assert!(refused.kind.is_error(), "{}", refused.to_xml());
     commands(&mut juliet, "set", "<purge/>").await;
     says(&mut tybalt, "juliet@localhost", "there is room").await;
@@ -179,7 +179,7 @@ async fn a_client_deletes_all_messages() {
     assert!(messages(&mut juliet).is_empty());
     let account = harness.account("juliet@localhost").await;
     let log = harness.router.storage().log();
-    let usage = log.usage(account.id.into()).await.expect("the database answers");
+    let usage = log.usage(account.id.into()).await.expect("database call should succeed");
     assert_eq!(usage.rows, 0);
 }
 
@@ -206,13 +206,13 @@ async fn nobody_else_sees_the_messages() {
     let fetch = "<iq type='get' id='c'><offline xmlns='http://jabber.org/protocol/offline'><fetch/></offline></iq>";
     for request in [of_juliet(GET_NUMBER), of_juliet(fetch)] {
         tybalt.sends(&request).await;
-        let answer = tybalt.next_stanza().expect("an answer").to_xml();
+        let answer = tybalt.next_stanza().expect("a response").to_xml();
         assert!(answer.contains("<service-unavailable "), "{answer}");
         tybalt.receives_nothing();
     }
     let mut guest = harness.guest("guest@localhost/x").await;
     guest.sends(GET_NUMBER).await;
-    let answer = guest.next_stanza().expect("an answer").to_xml();
+    let answer = guest.next_stanza().expect("a response").to_xml();
     assert!(answer.contains("<not-allowed "), "{answer}");
 }
 

@@ -1,5 +1,5 @@
-//! RFC 6120 §10.1: messages arrive in the order in which they were sent, stored ones first, whatever happens to the
-//! streams of their recipient.
+//! RFC 6120 §10.1: messages arrive in the order they were sent, stored ones first, whatever happens to the recipient's
+//! streams.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use crate::offline::{JULIET, ROMEO, delayed, messages, says, with};
 
 const LAPTOP: &str = "juliet@localhost/laptop";
 
-/// Romeo, at a server without a quota that has an account for Juliet.
+/// Creates a harness with no offline quota, an account for Juliet, and Romeo online.
 async fn romeo(has_acknowledgements: bool) -> (Harness, Client) {
     let harness = with(OfflineSettings {
         policy: OfflinePolicy::Always,
@@ -27,7 +27,7 @@ async fn romeo(has_acknowledgements: bool) -> (Harness, Client) {
     (harness, romeo)
 }
 
-/// Sends Juliet these numbers.
+/// Sends Juliet one message for each number in the range.
 async fn counts(romeo: &mut Client, numbers: Range<usize>) {
     for number in numbers {
         says(romeo, "juliet@localhost", &number.to_string()).await;
@@ -38,7 +38,7 @@ fn texts(numbers: Range<usize>) -> Vec<String> {
     numbers.map(|number| number.to_string()).collect()
 }
 
-/// All messages that a client gets until the server has nothing more to do.
+/// Collects the client's messages until the server is idle.
 async fn all_messages(harness: &Harness, client: &mut Client) -> Vec<String> {
     let mut received = messages(client);
     loop {
@@ -61,7 +61,7 @@ async fn new_messages_come_after_a_thousand_stored_ones() {
         juliet.sends("<presence/>").await;
         let (mut received, mut sent) = (messages(&mut juliet), STORED);
         while received.len() < STORED {
-            // He goes on while the next stored messages are read.
+            // Keep sending while the next page of the backlog is being read.
             tokio::join!(counts(&mut romeo, sent..sent + 20), harness.settled());
             sent += 20;
             juliet.acknowledges();
@@ -116,8 +116,8 @@ async fn another_client_gets_the_messages_of_an_ended_session_before_newer_ones(
     }
 }
 
-/// Juliet's phone has received the first two of four messages when it loses its connection. Then her laptop logs in and
-/// gets all four.
+/// Disconnects Juliet's phone after it has received two of four messages, then logs in her laptop, which receives all
+/// four. Returns the harness, Romeo, the phone and the laptop.
 async fn phone_without_connection_and_laptop() -> (Harness, Client, Client, Client) {
     let (harness, mut romeo) = romeo(true).await;
     let mut phone = harness.online(JULIET).await;
@@ -142,7 +142,7 @@ async fn a_client_that_logs_in_gets_at_once_what_waits_for_one_without_a_connect
     assert_eq!(
         all_messages(&harness, &mut phone).await,
         texts(2..5),
-        "the phone gets them, too"
+        "the phone should also get the messages"
     );
     phone.leaves().await;
     assert_eq!(all_messages(&harness, &mut laptop).await, [""; 0]);

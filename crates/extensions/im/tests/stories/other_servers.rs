@@ -1,4 +1,4 @@
-//! People on other servers: what they see of the users here, and what reaches them.
+//! Presence, messages and IQs exchanged with users on remote servers.
 
 use testkit::{
     other_servers::OtherServers,
@@ -8,7 +8,7 @@ use testkit::{
 const ROMEO: &str = "romeo@localhost/orchard";
 const ROSALINE: &str = "rosaline@elsewhere.example";
 
-/// Romeo is online, and Rosaline sees his presence.
+/// Brings Romeo online with Rosaline subscribed to his presence.
 async fn seen_romeo(harness: &Harness, others: &OtherServers) -> Client {
     let mut romeo = harness.online(ROMEO).await;
     harness
@@ -85,7 +85,7 @@ async fn messages_and_requests_reach_other_servers_and_answers_come_back() {
     let answer = format!("<iq type='result' id='2' from='elsewhere.example' to='{ROMEO}'/>");
     harness.arrives(&answer).await;
     romeo.receives(&answer);
-    // Errors are not answered.
+    // An error never triggers a reply.
     let error =
         format!("<message type='error' id='1' from='{ROSALINE}' to='{ROMEO}'><error type='wait'>*</error></message>");
     harness

@@ -198,7 +198,7 @@ async fn a_probe_without_a_subscription_is_answered_with_unsubscribed() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
-    // The server has lost the subscription to Juliet.
+    // Simulate Romeo's roster losing its item for Juliet.
     let account = harness.account("romeo@localhost").await;
     harness
         .router
@@ -206,7 +206,7 @@ async fn a_probe_without_a_subscription_is_answered_with_unsubscribed() {
         .roster()
         .remove(account.id, "juliet@localhost")
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     harness.router.accounts().forget(&jid("romeo@localhost"));
     harness
         .arrives("<presence type='probe' from='juliet@localhost' to='romeo@localhost'/>")
@@ -223,7 +223,7 @@ async fn a_contact_without_a_subscription_on_the_other_side_receives_no_presence
     roster
         .remove(account.id, "juliet@localhost")
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     harness.router.accounts().forget(&jid("romeo@localhost"));
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
@@ -349,7 +349,7 @@ async fn a_large_presence_is_refused() {
         romeo
             .sends(&format!("<presence {attributes}><status>{status}</status></presence>"))
             .await;
-        let answer = romeo.next_stanza().expect("an answer").to_xml();
+        let answer = romeo.next_stanza().expect("a response").to_xml();
         assert!(
             answer.contains("<policy-violation ") && answer.contains("16384 bytes at most"),
             "{answer}"
@@ -397,7 +397,7 @@ async fn directed_presence_to_many_long_addresses_is_refused() {
     assert!(accepted > 200 && accepted < 300, "{accepted}");
 }
 
-/// Chat rooms keep these presences.
+/// The total size is limited because rooms retain directed presence.
 #[tokio::test]
 async fn many_large_directed_presences_are_refused() {
     let harness = Harness::open().await;
@@ -413,8 +413,8 @@ async fn many_large_directed_presences_are_refused() {
         accepted += 1;
     }
     assert!((30..40).contains(&accepted), "{accepted}");
-    assert!(is_accepted(100, "", 500).await, "a usual presence");
-    assert!(is_accepted(0, "", 15_000).await, "it replaces the one before");
+    assert!(is_accepted(100, "", 500).await, "a typical presence should still fit");
+    assert!(is_accepted(0, "", 15_000).await, "an update should replace the previous presence");
     assert!(is_accepted(0, "", 0).await && !is_accepted(100, "", 15_000).await);
     assert!(is_accepted(0, "type='unavailable'", 0).await && is_accepted(100, "", 15_000).await);
 }

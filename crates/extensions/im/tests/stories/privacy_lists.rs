@@ -1,4 +1,4 @@
-//! XEP-0016: Privacy Lists, for clients that do not know the blocking command.
+//! XEP-0016: Privacy Lists, for clients that do not support the blocking command.
 
 use protocol::{Condition, Kind, PresenceType};
 use testkit::{
@@ -134,7 +134,7 @@ async fn the_list_can_be_chosen_but_not_switched_off() {
     }
 }
 
-/// Takes what has arrived, and returns the presence from Juliet's balcony: `true` for available.
+/// Drains the client's stanzas and returns, for each one from `JULIET`, whether it is available presence.
 fn seen(client: &mut Client) -> Vec<bool> {
     let stanzas = std::iter::from_fn(|| client.next_stanza());
     let of_juliet = stanzas.filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == JULIET));
@@ -174,12 +174,12 @@ async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
     assert_eq!(
         seen(&mut romeo),
         [false; 0],
-        "after presence, a new picture and a probe"
+        "after presence, a new avatar and a probe"
     );
     for (user, expected) in [("romeo", &[][..]), ("juliet", &[true])] {
         let mut later = harness.client(&format!("{user}@localhost/later")).await;
         later.sends("<presence/>").await;
-        assert_eq!(seen(&mut later), expected, "a later login of {user}");
+        assert_eq!(seen(&mut later), expected, "after a later login by {user}");
     }
 
     sets(&mut juliet, "<active/>").await;
@@ -246,7 +246,7 @@ async fn only_the_server_can_push_changes_of_privacy_lists() {
     assert_eq!(
         refusal(&mut tybalt),
         Condition::ServiceUnavailable,
-        "a push of another user"
+        "a push from another user"
     );
     juliet.receives_nothing();
 }
@@ -270,7 +270,7 @@ async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
         romeo
             .sends("<iq type='get' id='l' to='juliet@localhost'><query xmlns='jabber:iq:last'/></iq>")
             .await;
-        let answer = romeo.next_stanza().expect("an answer");
+        let answer = romeo.next_stanza().expect("a response");
         assert_eq!(
             answer.find("query", "jabber:iq:last").expect("a result").text(),
             "Good night"

@@ -1,4 +1,4 @@
-//! Two clients send a file through the proxy.
+//! XEP-0065: file transfers through the SOCKS5 proxy.
 #![allow(clippy::unwrap_used)]
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -40,7 +40,7 @@ impl Fixture {
         }
     }
 
-    /// Connects as both clients do.
+    /// Connects to the proxy and completes the SOCKS5 handshake.
     async fn connect(&self, destination: &str) -> TcpStream {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         let request: [&[u8]; 3] = [&[5, 1, 0, 5, 1, 0, 3, 40], destination.as_bytes(), &[0, 0]];
@@ -81,7 +81,7 @@ async fn a_user_finds_the_proxy_and_sends_a_file_through_it() {
     assert!(early.contains("item-not-found"), "{early}");
 
     let mut sender = fixture.connect(&destination).await;
-    // Both clients have their answers, but the proxy may not have put the second one into its table yet.
+    // Both handshakes are complete, but the proxy may not have registered the second connection yet.
     loop {
         romeo.sends(&activate("s1")).await;
         let answer = romeo.next_stanza().unwrap().to_xml();

@@ -22,7 +22,7 @@ use crate::{
 const APP: &str = "push.example";
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 
-/// The push service, on another server.
+/// A fake push service on a remote server.
 struct App {
     router: Arc<Router>,
     others: OtherServers,
@@ -46,13 +46,13 @@ impl App {
     }
 
     async fn sends(&self, xml: &str) {
-        let stanza = Stanza::parse(xml.as_bytes()).expect("it is valid");
+        let stanza = Stanza::parse(xml.as_bytes()).expect("stanza should be valid");
         self.router.route(stanza.from(jid(APP))).await;
         testkit::test_cluster::across_nodes::settle(&self.router).await;
     }
 }
 
-/// What the service gets.
+/// A notification as received by the push service.
 struct Notification {
     id: String,
     node: String,
@@ -61,7 +61,7 @@ struct Notification {
     options: Option<Form>,
 }
 
-/// A server that sends the texts of messages, so that the stories can tell the notifications apart.
+/// Creates a harness whose notifications include the message body, so that tests can distinguish them.
 async fn with_texts() -> Harness {
     let push = PushSettings {
         message_text: PushText::Full,
@@ -86,7 +86,7 @@ pub(crate) async fn enables(client: &mut Client, node: &str, inside: &str) {
         .await;
 }
 
-/// The next notification. A separate task sends it.
+/// Waits for the next notification, which is sent by a background task.
 async fn notification(app: &mut App) -> Notification {
     let stanza = loop {
         match app.next_stanza() {
@@ -129,14 +129,14 @@ impl Notification {
     }
 }
 
-/// Juliet's registrations.
+/// Returns Juliet's push registrations from the database.
 async fn registered(harness: &Harness) -> Vec<PushService> {
     let account = harness.account("juliet@localhost").await;
     let services = harness.router.storage().push_services();
-    services.list(account.id).await.expect("the database answers")
+    services.list(account.id).await.expect("database call should succeed")
 }
 
-/// Waits until the answer of a service is in the database, and then in memory.
+/// Waits until Juliet's cached registrations satisfy `is_stored`. The cache is updated after the database.
 async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> bool) {
     let account = harness.account("juliet@localhost").await;
     while !account.loaded().is_some_and(|profile| is_stored(&profile.push())) {
@@ -161,7 +161,7 @@ async fn a_message_for_an_offline_account_wakes_its_app() {
     assert_eq!(
         notification.text(),
         Some("New message"),
-        "apps for iOS need a text, and the provider of the app must not read messages"
+        "iOS apps need a body, but the app vendor must not see the real one"
     );
     assert_eq!(notification.priority.as_deref(), Some("high"));
     assert_eq!(notification.summary.get("last-message-sender"), None);
@@ -202,7 +202,7 @@ async fn a_silent_service_does_not_hold_back_the_next_notification() {
     assert_eq!(notification(&mut app).await.text(), Some("two"));
     assert!(
         !registered(&harness).await[0].is_failing,
-        "the first one has not timed out"
+        "the first notification should not have timed out"
     );
 }
 
@@ -244,7 +244,7 @@ async fn a_slow_service_gets_later_messages_together() {
     assert_eq!((announced, last.as_str()), (4, "four"));
 }
 
-/// Notifications survive a bad hour of the service.
+/// A temporary outage of the service must not disable notifications.
 #[tokio::test]
 async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() {
     let harness = Harness::open().await;
@@ -281,8 +281,8 @@ async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() 
     }
 }
 
-/// Notifications come from the host. They would pass block lists and the rule for strangers, and the host may change
-/// every node of its publish-subscribe service.
+/// Notifications are sent from the host's JID, so they would bypass blocklists and stranger policies, and could publish
+/// to any node on the host's PubSub service.
 #[tokio::test]
 async fn no_account_and_no_room_here_can_be_a_push_service() {
     let rooms = RoomHarness::open().await;
@@ -299,14 +299,14 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
     ] {
         let enable = format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{service}' node='n'/></iq>");
         assert_eq!(refused(&mut juliet, &enable).await, Condition::NotAllowed, "{service}");
-        // An earlier version has stored it.
+        // Simulate a registration stored by an earlier version.
         let device = PushDevice::default();
         let stored = services.enable(account.id, service, "n", &device, None);
         let stored = Devices::of(&harness.router)
             .registrations
             .change_push(&harness.router, &account, stored)
             .await;
-        stored.expect("the database answers");
+        stored.expect("database call should succeed");
     }
     juliet.leaves().await;
     says(&mut romeo, "juliet@localhost", "hi").await;
@@ -348,7 +348,7 @@ async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
     assert_eq!(announced_until(&mut app, "honest").await, 10 + 15 + 1);
 }
 
-/// Number of the messages that notifications announce, up to the one with this text.
+/// Sums the message counts of all notifications up to and including the one with `text`.
 async fn announced_until(app: &mut App, text: &str) -> u32 {
     let mut announced = 0;
     loop {

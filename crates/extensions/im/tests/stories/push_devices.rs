@@ -1,6 +1,6 @@
-//! Which device a stanza wakes. The notifications themselves are in `push`.
+//! Rules for which stanzas wake which devices. See `push` for tests of the notifications themselves.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,10 +25,10 @@ const ROOM: &str = "ball@muc.example";
 const BODY: &str = "<body>hi</body>";
 const CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 const OCCUPANT: &str = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
-/// A little more than the time that a client has to acknowledge.
+/// Slightly longer than the client's ack timeout.
 const TOO_LONG: Duration = Duration::from_secs(11);
 
-/// The nodes of the devices that were woken, once for each stanza.
+/// Records the push node of each woken device, once per stanza.
 #[derive(Default)]
 struct Woken(Mutex<Vec<String>>);
 
@@ -57,7 +57,7 @@ struct Story {
 }
 
 impl Story {
-    /// Juliet's phone is available, and has push.
+    /// Sets up the story and returns Juliet's phone, which is available and has push enabled.
     async fn open() -> (Self, Client) {
         let woken = Arc::new(Woken::default());
         let harness = Harness::adding(woken.clone()).await;
@@ -80,7 +80,7 @@ impl Story {
         self.romeo.sends(&message).await;
     }
 
-    /// Lets a client enter a remote room, which gives Juliet the occupant ID `j`.
+    /// Joins `client` to a remote room, which assigns Juliet the occupant ID `j`.
     async fn enter(&self, client: &mut Client, nick: &str) {
         client.sends(&join(&format!("{ROOM}/{nick}"))).await;
         let (to, id) = (&client.session.jid, occupant_id("j"));
@@ -89,7 +89,7 @@ impl Story {
         self.harness.arrives(&presence).await;
     }
 
-    /// The room sends the phone a message of `from`: a slash and a nickname, or nothing for the room itself.
+    /// Sends the phone a groupchat message. `from` is `/nickname`, or empty for the room itself.
     async fn groupchat(&self, from: &str, inside: &str) {
         let message = format!("<message type='groupchat' from='{ROOM}{from}' to='{PHONE}'>{inside}</message>");
         self.harness.arrives(&message).await;
@@ -100,13 +100,13 @@ fn occupant_id(id: &str) -> String {
     format!("<occupant-id xmlns='urn:xmpp:occupant-id:0' id='{id}'/>")
 }
 
-/// Lets time pass for the timers of the tasks that were started so far.
+/// Advances the clock and fires the timers of all tasks spawned so far.
 pub(crate) async fn pass(time: Duration) {
     tokio::task::yield_now().await;
     tokio::time::pause();
     tokio::time::advance(time).await;
     tokio::time::resume();
-    // Timers end in their order, so those tasks run first.
+    // Timers fire in deadline order, so the expired ones run before this sleep returns.
     tokio::time::sleep(Duration::from_millis(2)).await;
 }
 
@@ -125,7 +125,7 @@ async fn a_phone_without_a_session_is_woken_whatever_other_devices_do() {
             assert_eq!(story.woken(), ["phone"], "{presence} {is_connected} {to}");
         }
         desk.drop_connection().await;
-        // It gets the stored messages, and loses them again.
+        // The phone receives the offline messages and disconnects without acking them.
         let phone = story.harness.online(PHONE).await;
         pass(TOO_LONG).await;
         phone.drop_connection().await;
@@ -177,18 +177,18 @@ async fn a_phone_is_woken_once_unless_it_gets_and_acknowledges_the_message() {
 async fn a_phone_that_acknowledges_nothing_is_woken_after_ten_seconds_and_not_again() {
     let (mut story, mut phone) = Story::open().await;
     story.enter(&mut phone, "juliet").await;
-    // It takes nothing from its inbox, as behind a socket that is full.
+    // The phone never drains its inbox, as if its socket buffer were full.
     story.chat(JULIET).await;
     story.groupchat("/romeo", BODY).await;
     assert_eq!(story.woken(), [""; 0]);
     pass(TOO_LONG).await;
     assert_eq!(story.woken(), ["phone"; 2]);
     story.chat(JULIET).await;
-    assert_eq!(story.woken(), ["phone"], "it is known to be late");
+    assert_eq!(story.woken(), ["phone"], "a phone that is already overdue should be woken immediately");
     story.disconnect(&phone);
     phone.session.set_connected();
     story.chat(JULIET).await;
-    assert_eq!(story.woken(), [""; 0], "a new connection has its full time");
+    assert_eq!(story.woken(), [""; 0], "reconnecting should reset the ack timeout");
     phone.drop_connection().await;
     assert_eq!(story.woken(), ["phone"]);
     pass(TOO_LONG).await;
@@ -231,7 +231,7 @@ async fn each_device_is_decided_on_by_itself() {
 
 #[tokio::test]
 async fn a_registration_follows_its_device_to_a_new_resource() {
-    // The same client id; another one that enables the same node; another one that does not.
+    // Cases: the same client ID, a different client that enables the same push node, and one that does not.
     for (id, enables_again, has_moved) in [("phone", false, true), ("other", true, true), ("other", false, false)] {
         let (mut story, old) = Story::open().await;
         let client = ClientInfo {
@@ -256,7 +256,7 @@ async fn a_registration_follows_its_device_to_a_new_resource() {
     }
 }
 
-/// The manual has this table, too.
+/// The manual documents the same table.
 #[tokio::test]
 async fn the_same_kinds_of_messages_wake_in_chats_and_in_rooms() {
     const EME: &str = "<encryption xmlns='urn:xmpp:eme:0' namespace='urn:x'/>";
@@ -337,7 +337,7 @@ async fn invitations_calls_and_requests_wake_a_phone() {
         (iq("<si xmlns='http://jabber.org/protocol/si'/>"), true),
         (iq("<other xmlns='urn:x'/>"), false),
         (presence("subscribe"), true),
-        // The request waits already.
+        // The request is already pending.
         (presence("subscribe"), false),
         (presence("unsubscribe"), false),
         (presence("unavailable"), false),
@@ -349,7 +349,7 @@ async fn invitations_calls_and_requests_wake_a_phone() {
     story.harness.arrives(&presence("subscribe")).await;
     assert_eq!(story.woken(), ["phone"]);
     story.harness.online(PHONE).await.drop_connection().await;
-    assert_eq!(story.woken(), [""; 0], "each login gets the request again");
+    assert_eq!(story.woken(), [""; 0], "redelivering the request at login should not wake the phone");
 }
 
 #[tokio::test]
@@ -371,7 +371,7 @@ async fn own_messages_history_and_moderation_wake_nobody() {
         ("/romeo", occupant_id("r") + BODY, true, false),
         ("/romeo", delay(&format!("from='{ROOM}'")), false, true),
         ("/juliet", delay(&format!("from='{ROOM}'")), false, false),
-        // His client has sent it late.
+        // Delayed by the sender's client, so this is not room history.
         ("/romeo", delay(""), true, false),
         (
             "",

@@ -25,8 +25,8 @@ async fn a_password_change_closes_the_other_streams_of_the_account() {
         accounts
             .credentials(account.id)
             .await
-            .expect("the database answers")
-            .expect("the account is there")
+            .expect("database call should succeed")
+            .expect("account should exist")
     };
     let before = credentials().await;
     for request in [
@@ -56,25 +56,25 @@ async fn a_login_to_a_deleted_account_does_not_replace_its_successor() {
     let (romeo, accounts) = (jid("romeo@localhost"), harness.router.accounts());
     let old = harness.account("romeo@localhost").await.id;
     let deleted = harness.router.storage().accounts().delete(old).await;
-    assert!(deleted.expect("the database answers"));
+    assert!(deleted.expect("database call should succeed"));
     harness.router.accounts().forget_account(&romeo);
     let new = harness.account("romeo@localhost").await.id;
     assert_eq!(accounts.get_or_insert(old, &romeo).id, old);
-    let found = accounts.find(&romeo).await.expect("the database answers");
+    let found = accounts.find(&romeo).await.expect("database call should succeed");
     assert_eq!(found.map(|account| account.id), Some(new));
 }
 
-/// Somebody else has changed the password, on a node whose notice has not arrived yet.
+/// Simulates a password change on another node whose notification has not yet arrived.
 #[tokio::test]
 async fn a_stream_cannot_undo_a_password_change_after_its_login() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let (account, accounts) = (romeo.session.account.id, harness.router.storage().accounts());
     let changed = accounts.change_credentials(account, &Credentials::default()).await;
-    assert!(changed.expect("the database answers"));
+    assert!(changed.expect("database call should succeed"));
     let request = register("<username>romeo</username><password>stolen</password>");
     assert_eq!(refused(&mut romeo, &request).await, Condition::NotAuthorized);
-    let credentials = accounts.credentials(account).await.expect("the database answers");
+    let credentials = accounts.credentials(account).await.expect("database call should succeed");
     assert_eq!(credentials, Some(Credentials::default()));
 }
 
@@ -165,7 +165,7 @@ async fn removing_an_account_ends_its_subscriptions_and_deletes_its_data() {
             .accounts()
             .find(&jid("romeo@localhost"))
             .await
-            .expect("the database answers")
+            .expect("database call should succeed")
             .is_none()
     );
     assert_ne!(harness.account("romeo@localhost").await.id, before);
@@ -179,14 +179,14 @@ async fn the_last_owner_cannot_remove_itself() {
     let administrators = harness.router.storage().administrators();
     for account in [&romeo.session.account, &juliet.session.account] {
         let granted = administrators.grant(account.id, Role::Owner, "the test").await;
-        assert_eq!(granted.expect("the database answers"), RoleChange::Done);
+        assert_eq!(granted.expect("database call should succeed"), RoleChange::Done);
     }
     juliet.sends(&register("<remove/>")).await;
     juliet.receives("<iq type='result' id='r' from='localhost' to='juliet@localhost/balcony'/>");
     assert_eq!(refused(&mut romeo, &register("<remove/>")).await, Condition::NotAllowed);
     assert_eq!(romeo.close_error(), None);
     let role = administrators.role(romeo.session.account.id).await;
-    assert_eq!(role.expect("the database answers"), Some(Role::Owner));
+    assert_eq!(role.expect("database call should succeed"), Some(Role::Owner));
 }
 
 #[tokio::test]

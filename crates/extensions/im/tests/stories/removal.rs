@@ -1,17 +1,18 @@
-//! Deleted accounts and hosts: a new account of the same name is a stranger.
+//! Account and host deletion. A new account that reuses a deleted name is treated as a stranger.
 
 use protocol::StreamCondition;
 use testkit::test_router::{Client, Harness, jid};
 
 const JULIET: &str = "juliet@localhost/balcony";
-/// An account of the other host.
+/// An account on the second virtual host.
 const ROMEO: &str = "romeo@example.net";
 
-/// Deletes the host of [`ROMEO`] and adds it again, as an administrator would. The router learns of it at the end.
+/// Deletes and re-creates the host of [`ROMEO`], as an administrator would. The router's host list is updated only at
+/// the end.
 async fn replace_host(harness: &Harness) {
     let (router, hosts) = (&harness.router, harness.router.storage().hosts());
-    let host = router.hosts().id("example.net").expect("the domain is one of ours");
-    let failed = "the database answers";
+    let host = router.hosts().id("example.net").expect("host should exist");
+    let failed = "database call should succeed";
     hosts.begin_deletion("example.net").await.expect(failed);
     router.prepare_host_deletion(host, "example.net").await.expect(failed);
     hosts.delete("example.net").await.expect(failed);
@@ -54,7 +55,7 @@ async fn contacts_of_a_deleted_host_are_informed_and_strangers_to_new_accounts_t
     new.receives_nothing();
     new.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
     juliet.receives("<presence type='subscribe' from='romeo@example.net' to='juliet@localhost'/>");
-    let pushed = new.next_stanza().expect("his own request").to_xml();
+    let pushed = new.next_stanza().expect("a roster push for the new request").to_xml();
     assert!(pushed.contains("ask='subscribe'"), "{pushed}");
     new.receives_nothing();
 }
@@ -75,7 +76,7 @@ async fn an_approval_ends_with_the_account_that_it_was_for() {
         } else {
             harness.router.prepare_account_deletion(&account).await;
             let deleted = harness.router.storage().accounts().delete(account.id).await;
-            assert!(deleted.expect("the database answers"));
+            assert!(deleted.expect("database call should succeed"));
             harness.router.accounts().forget_account(&jid(contact));
         }
         juliet.skips();

@@ -25,7 +25,7 @@ fn done(to: &str) -> String {
     format!("<iq type='result' id='s' to='{to}'/>")
 }
 
-/// Sends a roster set and asserts that it is refused with this condition.
+/// Sends a roster set and asserts that it is rejected with `condition`.
 async fn expect_refusal(client: &mut Client, item: &str, condition: &str) {
     assert_eq!(refused(client, &set(item)).await.as_str(), condition, "{item}");
     client.receives_nothing();
@@ -176,7 +176,7 @@ async fn the_size_of_a_roster_is_limited() {
     for item in [
         "<item jid='contact@example.net'/>".to_owned(),
         format!("<item jid='a@example.net' name='{half}'><group>more than before</group></item>"),
-        // Each group is short enough, but all together are not.
+        // Each group name is within the limit, but their total size is not.
         format!("<item jid='a@example.net'>{groups}</item>"),
     ] {
         expect_refusal(&mut romeo, &item, "not-acceptable").await;
@@ -188,7 +188,7 @@ async fn the_size_of_a_roster_is_limited() {
              <error type='modify'>*</error></presence>",
         )
         .await;
-    // Strangers cannot fill the roster, and a full one does not keep them from asking.
+    // Requests from strangers use no roster space, and are accepted even when the roster is full.
     let mut stranger = harness.client("stranger@localhost/x").await;
     stranger
         .sends("<presence type='subscribe' to='romeo@localhost'/>")
@@ -215,7 +215,7 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
     romeo
         .sends("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver=''/></iq>")
         .await;
-    let answer = romeo.next_stanza().expect("an answer").children[0].to_element();
+    let answer = romeo.next_stanza().expect("a response").children[0].to_element();
     assert_eq!(answer.elements().count(), 2);
     let known = answer.get("ver").expect("a version").to_owned();
 
@@ -254,13 +254,13 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
     // An unknown version: the server returns the whole roster.
     for ver in ["nonsense", "99999999999999999", "-1"] {
         romeo.sends(&ask(ver)).await;
-        let whole = romeo.next_stanza().expect("an answer").children[0].to_element();
+        let whole = romeo.next_stanza().expect("a response").children[0].to_element();
         assert_eq!(whole.elements().count(), 2, "{ver}");
         assert_eq!(whole.get("ver"), Some(newest.as_str()), "{ver}");
     }
 }
 
-/// The roster is being loaded, and suspended at each of its await points in turn, while another client changes it.
+/// Suspends the roster get at each await point in turn while another client edits the roster.
 #[tokio::test]
 async fn a_change_is_not_lost_while_a_client_loads_the_roster() {
     for steps in 0..10 {
@@ -269,7 +269,7 @@ async fn a_change_is_not_lost_while_a_client_loads_the_roster() {
         let mut desk = harness.client("romeo@localhost/desk").await;
         let database_is_idle = || async {
             let storage = harness.router.storage();
-            storage.check().await.expect("the database answers");
+            storage.check().await.expect("database call should succeed");
         };
         {
             let mut loading = pin!(phone.sends(GET));
@@ -286,7 +286,7 @@ async fn a_change_is_not_lost_while_a_client_loads_the_roster() {
             if !has_loaded {
                 loading.await;
             }
-            changing.await.expect("the change ends");
+            changing.await.expect("edit task should not panic");
         }
         let mut known = Vec::new();
         while let Some(stanza) = phone.next_stanza() {
@@ -412,7 +412,7 @@ async fn removing_a_contact_ends_the_subscriptions_both_ways() {
     juliet.receives_nothing();
 }
 
-/// Other servers accept such contacts, and rules change.
+/// Such items can exist because other XMPP servers accept them and validation rules change over time.
 #[tokio::test]
 async fn contacts_that_the_present_rules_refuse_can_be_removed() {
     let harness = Harness::open().await;
@@ -426,7 +426,7 @@ async fn contacts_that_the_present_rules_refuse_can_be_removed() {
             ..RosterItem::default()
         };
         let roster = harness.router.storage().roster();
-        roster.upsert(account.id, item, 10).await.expect("the database answers");
+        roster.upsert(account.id, item, 10).await.expect("database call should succeed");
     }
     let mut orchard = harness.online("romeo@localhost/orchard").await;
     let mut street = harness.online("romeo@localhost/street").await;
@@ -440,7 +440,7 @@ async fn contacts_that_the_present_rules_refuse_can_be_removed() {
         ]);
         street.receives(&push("romeo@localhost/street", &removed));
     }
-    // No device looks offline to the others.
+    // Removing the account's own JID must not make its devices appear offline to each other.
     street.receives_nothing();
     orchard
         .asks(

@@ -1,4 +1,4 @@
-//! Forged elements: the server removes those that claim to come from itself or from other accounts.
+//! The server strips elements that falsely claim to come from the server or from another account.
 
 use testkit::test_router::Harness;
 

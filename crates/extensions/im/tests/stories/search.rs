@@ -12,7 +12,7 @@ const ROMEO: &str = "romeo@localhost/orchard";
 const SERVICE: &str = "search.localhost";
 const CAPULETS: &str = "<last>capulet</last>";
 
-/// Juliet and Tybalt Capulet, and Paris, with their vCards.
+/// Connects Juliet Capulet, Tybalt Capulet and Paris, and publishes their vCards.
 async fn residents(harness: &Harness) -> [Client; 3] {
     let people = [
         ("juliet@localhost/balcony", "Juliet", "Capulet"),
@@ -31,7 +31,7 @@ async fn residents(harness: &Harness) -> [Client; 3] {
         client.skips();
         clients.push(client);
     }
-    clients.try_into().ok().expect("there are three")
+    clients.try_into().ok().expect("there should be three clients")
 }
 
 async fn ask(client: &mut Client, kind: &str, inside: &str) -> Element {
@@ -47,7 +47,7 @@ async fn ask_at(client: &mut Client, to: &str, kind: &str, inside: &str) -> Elem
     client.next_stanza().expect("every request has a response").to_element()
 }
 
-/// Addresses of the people found.
+/// Searches at the host's JID and returns the matching JIDs.
 async fn search(client: &mut Client, inside: &str) -> Vec<String> {
     let answer = ask(client, "set", inside).await;
     assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
@@ -88,7 +88,8 @@ async fn people_are_found_by_the_names_in_their_vcards() {
     assert_eq!(table.reported.len(), 5);
 }
 
-/// Names of the accounts that the service finds. Plain fields and a data form must find the same.
+/// Queries the search service and returns the matching usernames. Asserts that plain fields and a data form give the
+/// same results.
 async fn found(client: &mut Client, fields: &[(&str, &str)]) -> Vec<String> {
     let plain: Vec<_> = fields
         .iter()
@@ -137,7 +138,7 @@ async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() 
         assert_eq!(found(&mut romeo, fields).await, expected, "{fields:?}");
     }
     let answer = ask_at(&mut romeo, SERVICE, "set", "<search>ben</search><Name>0</Name>").await;
-    assert!(answer.to_xml().contains("<not-acceptable "), "no box is on");
+    assert!(answer.to_xml().contains("<not-acceptable "), "at least one search field must be enabled");
 }
 
 #[tokio::test]
@@ -166,7 +167,7 @@ async fn users_of_other_servers_search_only_if_they_are_trusted() {
         let query = format!("<query xmlns='jabber:iq:search'>{CAPULETS}</query>");
         let request = format!("<iq type='set' id='s' from='remy@{domain}/x' to='{SERVICE}'>{query}</iq>");
         harness.arrives(&request).await;
-        let answer = others.take().pop().expect("an answer").to_xml();
+        let answer = others.take().pop().expect("a response").to_xml();
         assert!(answer.contains(expected), "{answer}");
     }
 }
@@ -215,14 +216,14 @@ async fn strangers_and_guests_cannot_search() {
         assert!(answer.contains("<forbidden "), "{answer}");
     }
 
-    // The answer would go to another server. So the stranger has the address of a local client here.
+    // Use a local client's JID as the remote sender so that the response can be observed.
     let mut romeo = harness.client(ROMEO).await;
     harness
         .arrives(&format!(
             "<iq type='set' id='s' from='{ROMEO}' to='localhost'><query xmlns='jabber:iq:search'>{CAPULETS}</query></iq>"
         ))
         .await;
-    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    let answer = romeo.next_stanza().expect("a response").to_xml();
     assert!(answer.contains("<forbidden "), "{answer}");
 }
 

@@ -1,6 +1,6 @@
-//! Counts of senders that write to strangers or hit limits.
+//! Statistics on senders who message strangers or exceed limits.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! The block list of the server: nothing passes, and nothing that waits is delivered.
+//! The server-wide blocklist stops both new stanzas and those that are already queued.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::{collections::VecDeque, task::Poll, time::Duration};
 
@@ -17,7 +17,7 @@ const JULIET: &str = "juliet@localhost/balcony";
 const SELLER: &str = "seller@spam.example";
 const NURSE: &str = "nurse@verona.example";
 
-/// Adds an entry. Nothing stored is removed, as if the server had failed right after it.
+/// Adds a blocklist entry without cleaning up stored data, as if the server had crashed immediately afterward.
 pub(crate) async fn put(harness: &Harness, address: &str, is_exempt: bool) -> Removed {
     let blocklist = harness.router.storage().blocklist();
     let version = blocklist.put(address, is_exempt, "", "test", 100).await.unwrap();
@@ -56,7 +56,7 @@ fn invitation(from: &str) -> String {
     )
 }
 
-/// All stanzas that a client has not read yet, as one text.
+/// Drains the client's stanzas into a single XML string.
 fn rest(client: &mut Client) -> String {
     std::iter::from_fn(|| client.next_stanza())
         .map(|it| it.to_xml())
@@ -94,7 +94,7 @@ async fn the_most_specific_entry_decides_and_never_about_this_server() {
         assert_eq!(blocklist.blocks(&jid(address)), expected, "{address}");
     }
     assert!(blocklist.refuses_domain("chat.spam.example"));
-    assert!(!blocklist.refuses_domain("spam.example"), "the friend needs a stream");
+    assert!(!blocklist.refuses_domain("spam.example"), "the exempt JID still needs an s2s stream");
 }
 
 #[tokio::test]
@@ -194,7 +194,7 @@ async fn a_block_removes_the_messages_and_requests_that_wait() {
     let removed = block(&harness, "spam.example").await;
     assert_eq!((removed.messages, removed.requests), (2, 2));
     let profile = account.profile(harness.router.storage()).await.unwrap();
-    assert_eq!(profile.contacts().iter().count(), 1, "they are gone from memory, too");
+    assert_eq!(profile.contacts().iter().count(), 1, "the requests should also be evicted from the cache");
     harness
         .router
         .storage()

@@ -59,11 +59,11 @@ async fn the_time_is_returned_in_utc() {
     romeo
         .sends("<iq type='get' id='t' to='localhost'><time xmlns='urn:xmpp:time'/></iq>")
         .await;
-    let time = romeo.next_stanza().expect("an answer").children[0].to_element();
+    let time = romeo.next_stanza().expect("a response").children[0].to_element();
     let value = |name: &str| {
         time.find(name, "urn:xmpp:time")
             .map(protocol::Element::own_text)
-            .expect("it is there")
+            .expect("element should be present")
     };
     assert_eq!(value("tzo"), "+00:00");
     assert!(
@@ -146,7 +146,7 @@ async fn strangers_do_not_see_the_last_activity() {
     }
     assert!(answers[0].contains("<service-unavailable "), "{answers:?}");
     assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
-    // This lets other requests of the stranger reach her.
+    // Messaging the stranger allows their other IQs through, but not last activity queries.
     juliet
         .sends("<message to='remy@far.example/x'><body>Who?</body></message>")
         .await;

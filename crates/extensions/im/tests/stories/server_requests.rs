@@ -1,4 +1,4 @@
-//! IQ requests of the server itself.
+//! IQ requests initiated by the server.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn question(to: &str) -> Stanza {
         .child(&Element::new("ping", "urn:xmpp:ping"))
 }
 
-/// The id of the request that the client gets.
+/// Waits for the client to receive a ping, and returns its ID.
 async fn asked(client: &mut Client) -> String {
     loop {
         if let Some(stanza) = client.next_stanza() {
@@ -41,7 +41,7 @@ async fn a_client_answers_the_server() {
             .await;
     };
     let (answer, ()) = tokio::join!(request, client);
-    assert!(answer.expect("the client answers").has("a", "urn:x"));
+    assert!(answer.expect("the client should respond").has("a", "urn:x"));
     romeo.receives_nothing();
 }
 
@@ -85,7 +85,7 @@ async fn only_the_one_who_was_asked_can_answer() {
         romeo.sends(&answer("real")).await;
     };
     let (answer, ()) = tokio::join!(request, clients);
-    assert!(answer.expect("the client answers").has("real", "urn:x"));
+    assert!(answer.expect("the client should respond").has("real", "urn:x"));
 }
 
 #[tokio::test]

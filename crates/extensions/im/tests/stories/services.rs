@@ -1,4 +1,4 @@
-//! Services at domains of their own, such as rooms: stanzas reach them, and service discovery lists them.
+//! Routing to, and discovery of, services that have their own domain, such as MUC.
 
 use std::sync::Arc;
 
@@ -40,11 +40,11 @@ async fn the_search_leaves_its_domain_to_another_service_as_long_as_that_wants_i
         let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
         let request = format!("<iq type='get' id='i' to='search.localhost'>{query}</iq>");
         romeo.sends(&request).await;
-        romeo.next_stanza().expect("an answer").to_xml()
+        romeo.next_stanza().expect("a response").to_xml()
     };
     assert!(ask().await.contains("category='directory'"));
     let registration = harness.router.services().register("search.localhost", Arc::new(Echo));
-    assert!(ask().await.contains("type='get'"), "the echo");
+    assert!(ask().await.contains("type='get'"), "the echo service should handle the query");
     drop(registration);
     assert!(ask().await.contains("category='directory'"));
 }
@@ -134,18 +134,18 @@ async fn presence_of_a_client_reaches_a_service_and_ends_with_the_session() {
     romeo.leaves().await;
     let to: Jid = jid("room@log.localhost/romeo");
     for kind in ["available", "unavailable"] {
-        let (recipient, heard) = presence.recv().await.expect("the service hears of it");
+        let (recipient, heard) = presence.recv().await.expect("service should receive presence");
         assert_eq!((recipient, heard), (Some(to.clone()), kind));
     }
 }
 
-/// A service with a bug.
+/// A service that always panics.
 struct Broken;
 
 #[async_trait]
 impl Service for Broken {
     async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        panic!("the test wants this panic");
+        panic!("intentional test panic");
     }
 }
 
@@ -163,7 +163,7 @@ async fn a_stanza_whose_handler_panics_is_refused_and_acknowledged() {
         assert_eq!(error.condition, Condition::InternalServerError);
         assert_eq!(romeo.handled(), handled);
     }
-    // One from another server.
+    // The panic must also be contained for a stanza from a remote server.
     harness
         .arrives("<message from='mercutio@verona.lit' to='broken.localhost'><body>hi</body></message>")
         .await;
@@ -230,7 +230,7 @@ async fn a_client_with_many_waiting_stanzas_still_gets_its_own() {
     let slow = Arc::new(Slow(turns.clone()));
     let _registration = harness.router.services().register("slow.localhost", slow);
     while !romeo.session.has_too_many_stanzas() {
-        // This must not wait: the client's connection would stand still, and with it whatever these stanzas wait for.
+        // Sending must not block, or it would stall the client's connection and anything these stanzas are waiting for.
         romeo
             .sends_at_once("<message id='slow' to='a@slow.localhost'><body>hi</body></message>")
             .await;
@@ -244,14 +244,14 @@ async fn a_client_with_many_waiting_stanzas_still_gets_its_own() {
     assert!(!romeo.session.has_too_many_stanzas());
 }
 
-/// Notes who gets which presence.
+/// A service that reports the recipient and type of each presence it receives.
 struct Log(tokio::sync::mpsc::UnboundedSender<(Option<Jid>, &'static str)>);
 
 #[async_trait]
 impl Service for Log {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let kind = flow.stanza.kind.type_str().unwrap_or("available");
-        self.0.send((flow.stanza.to.clone(), kind)).expect("the test listens");
+        self.0.send((flow.stanza.to.clone(), kind)).expect("receiver should be open");
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
-//! Shared block lists (RTBL): the server subscribes, fetches all items, and follows the changes.
+//! Shared blocklists (RTBL): the server subscribes, fetches all items and applies later changes.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -20,7 +20,7 @@ fn hashed(address: &str) -> String {
     rtbl::hash(address).map(|byte| format!("{byte:02x}")).concat()
 }
 
-/// Follows a list, or makes it due again, and fetches it.
+/// Adds the list, or marks it as due if it already exists, and then fetches it.
 async fn fetch(harness: &Harness, service: &str) -> SharedBlocklist {
     let blocklist = harness.router.storage().blocklist();
     assert!(blocklist.follow(service, NODE, "localhost", 1).await.unwrap());
@@ -38,7 +38,7 @@ async fn is_blocked(harness: &Harness, address: &str) -> bool {
     harness.router.blocklist().blocks(&jid(address))
 }
 
-/// Changes the list at the service of `example.net`.
+/// Sends a request to the PubSub service that hosts the list, and asserts that it succeeds.
 async fn change(author: &mut Client, owner: &str, request: &str) {
     let request = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub{owner}'>{request}</pubsub>");
     author
@@ -59,7 +59,8 @@ async fn publish(author: &mut Client, id: &str) {
     .await;
 }
 
-/// A server that follows a list with the seller, at one of its own services.
+/// Creates a harness subscribed to a list on its own PubSub service, with `SELLER` as the only entry. Also returns the
+/// list's author.
 async fn following() -> (Harness, Client) {
     let harness = Harness::open().await;
     let mut author = harness.client("author@example.net/desk").await;
@@ -136,7 +137,7 @@ async fn only_the_service_of_a_list_can_change_it() {
     assert!(!is_blocked(&harness, "verona.example").await);
 }
 
-/// A service at another server. It gives the answers in their order; `None` is an error that says "too large".
+/// A remote service that returns canned responses in order. `None` stands for a "too large" error.
 struct Scripted(Mutex<Vec<Option<String>>>);
 
 #[async_trait]
@@ -149,7 +150,7 @@ impl Service for Scripted {
     }
 }
 
-/// An answer with these items, and this content of a result set.
+/// Builds a response with the given item IDs, using `set` as the contents of the RSM `<set/>`.
 fn page(ids: &[&str], set: &str) -> Option<String> {
     let items = ids.iter().fold(String::new(), |mut items, id| {
         write!(items, "<item id='{id}'/>").unwrap();
@@ -199,7 +200,7 @@ async fn entries_are_removed_only_by_a_complete_answer() {
         }
         assert_eq!((list.state, blocked.as_str()), (state, expected));
         assert!(service.0.lock().is_empty());
-        // The list is not due again yet. Another request would find no answer.
+        // The list is not due yet, so this must not send a request; the script has no responses left.
         im::fetch_shared_blocklists(&harness.router.context()).await.unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Shared rosters: groups that an administrator shows in users' rosters.
+//! Shared rosters: administrator-defined groups that appear in users' rosters.
 
 use protocol::Jid;
 use storage::ShownTo;
@@ -21,7 +21,7 @@ async fn lovers(harness: &Harness) -> TestGroup<'_> {
     }
     let group = group(harness, "Lovers", ShownTo::Members, &[]).await;
     group.add(&jids(&[ROMEO, JULIET]).iter().collect::<Vec<_>>()).await;
-    harness.router.refresh_sharing().await.expect("the database answers");
+    harness.router.refresh_sharing().await.expect("database call should succeed");
     group
 }
 
@@ -30,7 +30,7 @@ fn jids(texts: &[&str]) -> Vec<Jid> {
 }
 
 async fn refresh(harness: &Harness) {
-    harness.router.refresh_sharing().await.expect("the database answers");
+    harness.router.refresh_sharing().await.expect("database call should succeed");
 }
 
 fn push(to: &str, item: &str) -> String {
@@ -42,7 +42,7 @@ fn push(to: &str, item: &str) -> String {
 async fn roster(client: &mut Client, version: &str) -> Option<(Vec<String>, String)> {
     let get = format!("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver='{version}'/></iq>");
     client.sends(&get).await;
-    let answer = client.next_stanza().expect("an answer").to_element();
+    let answer = client.next_stanza().expect("a response").to_element();
     let query = answer.elements().next()?;
     let items = query.elements().map(to_plain_xml).collect();
     Some((items, query.get("ver").expect("a version").to_owned()))
@@ -236,7 +236,7 @@ async fn a_users_own_name_and_groups_are_merged_with_the_shared_ones() {
     ]);
     let (items, _) = roster(&mut romeo, "").await.expect("a roster");
     assert_eq!(items, [merged]);
-    // Without the user's own entry, the item is as the group defines it.
+    // Removing the personal entry reverts the item to what the group defines.
     romeo
         .sends(&set("<item jid='juliet@localhost' subscription='remove'/>"))
         .await;
@@ -278,11 +278,11 @@ async fn a_shared_contact_can_be_neither_removed_nor_unsubscribed_from() {
         romeo
             .sends(&format!("<presence type='{kind}' to='juliet@localhost'/>"))
             .await;
-        let answer = romeo.next_stanza().expect("an answer").to_xml();
+        let answer = romeo.next_stanza().expect("a response").to_xml();
         assert!(answer.contains("<not-allowed "), "{kind}: {answer}");
     }
     juliet.receives_nothing();
-    // A request for an existing subscription is approved at once. The contact gets no request.
+    // A request for an existing subscription is approved immediately, without reaching the contact.
     romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
     romeo.receives("<presence type='subscribed' from='juliet@localhost' to='romeo@localhost'/>");
     romeo.receives_nothing();
@@ -386,7 +386,7 @@ async fn roster_versions_cover_changes_of_groups() {
         None,
         "a push contains the current version"
     );
-    // A push that covers only a part of a change does not contain the current version.
+    // A push that covers only part of a change does not carry the current version.
     harness.account("tybalt@localhost").await;
     harness.account("paris@localhost").await;
     lovers.add(&[&jid("tybalt@localhost"), &jid("paris@localhost")]).await;
@@ -412,7 +412,7 @@ async fn a_deleted_account_leaves_the_rosters_of_its_group() {
     harness.router.prepare_account_deletion(&account).await;
     juliet.leaves().await;
     let accounts = harness.router.storage().accounts();
-    assert!(accounts.delete(account.id).await.expect("the database answers"));
+    assert!(accounts.delete(account.id).await.expect("database call should succeed"));
     harness.router.accounts().forget_account(&account.jid);
     romeo.receives("<presence type='unavailable' from='juliet@localhost/balcony' to='romeo@localhost'/>");
     refresh(&harness).await;
@@ -437,7 +437,7 @@ async fn a_client_is_disconnected_when_too_many_roster_items_change_at_once() {
     let mut quiet = harness.client("romeo@localhost/quiet").await;
     staff.show_to(ShownTo::Host, &[]).await;
     refresh(&harness).await;
-    let reason = romeo.close_error().expect("her stream is closed");
+    let reason = romeo.close_error().expect("the stream should be closed");
     assert_eq!(reason.condition, protocol::StreamCondition::Reset);
     romeo.receives_nothing();
     assert_eq!(quiet.close_error(), None, "a client without a roster stays connected");

@@ -1,4 +1,4 @@
-//! Floods of messages and contact requests for a user who is offline. They must not shut anybody else out.
+//! Flooding an offline user with messages or subscription requests must not lock out other senders.
 
 use std::{ops::Range, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::offline::{JULIET, ROMEO, says};
 
 const HONEST: &str = "rosaline@elsewhere.example";
 
-/// A server on which Juliet is offline, and Romeo is her contact.
+/// Creates a harness in which Juliet is offline and Romeo is her contact.
 async fn server() -> (Harness, OtherServers) {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
@@ -31,7 +31,7 @@ fn request(from: &str) -> String {
     format!("<presence type='subscribe' from='{from}' to='juliet@localhost'/>")
 }
 
-/// Each of these domains sends so many stanzas, from invented addresses at invented subdomains.
+/// Sends `each` stanzas per domain, every one from a different made-up JID and subdomain.
 async fn flood(harness: &Harness, domains: Range<usize>, each: usize, stanza: impl Fn(&str) -> String) {
     for domain in domains {
         for number in 0..each {
@@ -41,7 +41,7 @@ async fn flood(harness: &Harness, domains: Range<usize>, each: usize, stanza: im
     }
 }
 
-/// Juliet logs in. Returns the senders of the messages that she gets, and those of the requests.
+/// Logs Juliet in and returns the senders of her offline messages and of her pending requests.
 async fn waiting(harness: &Harness) -> [Vec<String>; 2] {
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
@@ -86,7 +86,7 @@ async fn an_honest_stranger_gets_through_while_three_domains_flood() {
     let [messages, requests] = waiting(&harness).await;
     assert_eq!([count(&messages, "junk0.example"), count(&messages, HONEST)], [50, 1]);
     assert_eq!([count(&requests, "junk0.example"), count(&requests, HONEST)], [40, 1]);
-    assert_eq!(refused, 3 * (25 + 60 + 60 - 50 - 40), "each refused stanza is answered");
+    assert_eq!(refused, 3 * (25 + 60 + 60 - 50 - 40), "every rejected stanza should bounce");
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn a_contact_and_a_new_colleague_get_through_while_any_number_of_domains_f
     assert_eq!([count(&requests, "paris@localhost"), count(&requests, HONEST)], [1, 1]);
 }
 
-/// The origins for which an excess is noted.
+/// Returns the origins that have been reported for exceeding a limit.
 async fn blamed(harness: &Harness) -> Vec<String> {
     let senders = Antispam::of(&harness.router).senders.list().await.senders.into_iter();
     let mut origins: Vec<_> = senders
@@ -258,7 +258,7 @@ async fn invitations_to_local_rooms_leave_room_for_those_of_better_known_people(
     assert_eq!(
         messages.len(),
         250 - 1 + 1,
-        "the invitation of a blocked sender is left out"
+        "the blocked sender's invitation should be skipped"
     );
     for inviter in ["rosaline-elsewhere.example", "paris-localhost", "romeo-localhost"] {
         assert_eq!(count(&messages, &format!("{inviter}@conference.localhost")), 1);
@@ -293,7 +293,7 @@ async fn refusals_do_not_tell_whether_an_account_exists() {
         flood(&harness, 0..1, 1, |from| to(message(from, 220_000))).await;
         flood(&harness, 0..1, 55, |from| to(message(from, 1))).await;
         flood(&harness, 0..1, 45, |from| to(request(from))).await;
-        // Repeated requests take no room, and one that is withdrawn frees its own.
+        // Duplicate requests use no quota, and withdrawing a request frees its slot.
         flood(&harness, 0..1, 2, |from| to(request(from))).await;
         flood(&harness, 0..1, 1, |from| {
             to(request(from).replace("subscribe", "unsubscribe"))

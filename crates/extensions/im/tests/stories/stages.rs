@@ -1,4 +1,4 @@
-//! Stages that are added from outside the router.
+//! Custom stages plugged into the router from outside.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use protocol::{Condition, Stanza};
 use router::{Core, Flow, Point, Router, Stage, Verdict};
 use testkit::test_router::Harness;
 
-/// The ID of each stanza that reaches it, and whether the stanza is an error.
+/// A stage that records each stanza's ID and whether it is an error.
 #[derive(Default)]
 struct Recorder(Mutex<Vec<(String, bool)>>);
 

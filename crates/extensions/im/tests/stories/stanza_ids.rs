@@ -1,5 +1,7 @@
-//! XEP-0359: a stored message has one id, however often and on whatever way its recipient gets it. The harness checks in every
-//! story that it is the id of the message's row in the log, and that nothing else has one.
+//! XEP-0359: a stored message keeps the same ID no matter how, or how often, it is delivered.
+//!
+//! In every story, the harness checks that the ID matches the message's row in the log and that no other stanza has
+//! one.
 
 use im::Settings;
 use storage::LogId;
@@ -7,7 +9,7 @@ use testkit::test_router::{Client, Harness};
 
 use crate::offline::{JULIET, ROMEO, says};
 
-/// The body and the id of the next message.
+/// Returns the next message's body and stanza ID.
 fn message(client: &mut Client) -> (String, Option<LogId>) {
     loop {
         let stanza = client.next_stanza().expect("a message");
@@ -33,7 +35,7 @@ async fn a_message_has_the_same_id_live_and_whenever_it_comes_again() {
         juliet.sends("<presence/>").await;
         assert_eq!(message(&mut juliet), live);
         let second = message(&mut juliet);
-        assert!(second.1 > live.1, "ids sort by time");
+        assert!(second.1 > live.1, "IDs should increase over time");
         assert_eq!(*offline.get_or_insert_with(|| second.clone()), second);
         juliet.drop_connection().await;
     }
@@ -72,11 +74,11 @@ async fn accounts_announce_their_ids() {
     romeo
         .sends("<iq type='get' id='d' to='romeo@localhost'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>")
         .await;
-    let answer = romeo.next_stanza().expect("an answer").to_xml();
+    let answer = romeo.next_stanza().expect("a response").to_xml();
     assert!(answer.contains("<feature var='urn:xmpp:sid:0'/>"), "{answer}");
 }
 
-// Not `a_message_that_is_not_stored_has_no_id`: a storable message for another node is always logged.
+// `a_message_that_is_not_stored_has_no_id` is omitted because a storable message for another node is always logged.
 testkit::across_nodes![
     a_message_has_the_same_id_live_and_whenever_it_comes_again,
     all_clients_of_an_account_get_the_same_id,

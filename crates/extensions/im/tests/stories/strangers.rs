@@ -1,5 +1,5 @@
-//! To strangers, an existing account looks as if it did not exist. This prevents address harvesting and leaks of
-//! presence.
+//! Strangers cannot distinguish an existing account from a nonexistent one. This prevents JID harvesting and presence
+//! leaks.
 
 use im::{Settings, VcardAudience, VcardSettings};
 use testkit::test_router::Harness;
@@ -59,7 +59,7 @@ async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
                 );
                 tybalt.receives_nothing();
             }
-            // XEP-0030 §8: only a list of items is answered, and it is empty.
+            // XEP-0030 §8: only disco#items succeeds, and it returns an empty list.
             let is_answered = kind == "get" && payload.contains("disco#items");
             let expected = if is_answered {
                 format!("type='result'>{payload}</iq>")
@@ -76,7 +76,7 @@ async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
     juliet.receives_nothing();
 }
 
-/// RFC 6121 §8.5.3.1: whoever guesses a resource learns nothing. A client that has written to somebody can be asked.
+/// Guessing a resource reveals nothing (RFC 6121 §8.5.3.1), but a client can be queried by anyone it has contacted.
 #[tokio::test]
 async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
     let request = "<iq type='get' id='q' to='juliet@localhost/balcony'><query xmlns='jabber:iq:version'/></iq>";
@@ -92,7 +92,7 @@ async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
             ],
             false,
         ),
-        // These do not tell the resource.
+        // These do not reveal the resource to Tybalt.
         (
             &["<iq type='get' id='v' to='tybalt@example.net'><vCard xmlns='vcard-temp'/></iq>"],
             false,
@@ -118,7 +118,7 @@ async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
         if !is_answered {
             answers.push(tybalt.next_stanza().expect("an error").to_xml());
         }
-        // Her other client has not written to him, and looks like one that is not there.
+        // Juliet's other client has not contacted Tybalt, so it looks the same as a nonexistent resource.
         for resource in ["chamber", "nowhere"] {
             tybalt.sends(&request.replace("balcony", resource)).await;
             let answer = tybalt.next_stanza().expect("an error").to_xml();
@@ -196,7 +196,7 @@ async fn an_error_is_never_answered_with_an_error() {
                 .await;
         }
         tybalt.sends(&format!("<iq type='result' id='e' to='{to}'/>")).await;
-        // These need no answer either.
+        // These are never bounced either.
         for xml in ["<message type='headline'", "<presence type='unavailable'"] {
             tybalt.sends(&format!("{xml} id='e' to='{to}'/>")).await;
         }

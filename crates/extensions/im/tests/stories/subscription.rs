@@ -11,7 +11,7 @@ fn push(to: &str, item: &str) -> String {
     format!("<iq type='set' id='*' from='{bare}' to='{to}'><query xmlns='jabber:iq:roster' ver='*'>{item}</query></iq>")
 }
 
-/// The client's roster items, each with its attributes.
+/// Fetches the roster and formats each item as `jid subscription ask approved`.
 async fn roster(client: &mut Client) -> Vec<String> {
     client.skips();
     client
@@ -249,7 +249,7 @@ async fn an_unsolicited_approval_has_no_effect() {
     juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
     romeo.receives_nothing();
     assert!(roster(&mut romeo).await.is_empty());
-    // An unsolicited approval from another server has no effect either.
+    // An unsolicited approval from a remote server has no effect either.
     harness
         .arrives("<presence type='subscribed' from='tybalt@elsewhere.example' to='romeo@localhost'/>")
         .await;
@@ -295,7 +295,7 @@ async fn a_request_that_is_approved_at_once_does_not_stay_pending() {
     let mut juliet = harness.online(JULIET).await;
     juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
     romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
-    // The last push decides what his client shows.
+    // Order matters, because the client displays the state from the last push.
     romeo.receives(&push(
         ROMEO,
         "<item jid='juliet@localhost' subscription='none' ask='subscribe'/>",

@@ -1,6 +1,6 @@
-//! Traces of messages: "Where is my message?"
+//! Delivery traces, which back the "Where is my message?" search.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::sync::{
     Arc,
@@ -22,7 +22,7 @@ use testkit::{
 const JULIET: &str = "juliet@localhost";
 const ROMEO: &str = "romeo@localhost";
 const REMOTE: &str = "paris@verona.example";
-/// 2026-01-01, in microseconds since 1970.
+/// 2026-01-01 as Unix time in microseconds.
 const START: i64 = 1_767_225_600_000_000;
 const MINUTE: i64 = 60_000_000;
 
@@ -116,7 +116,7 @@ async fn a_trace_has_neither_text_nor_addresses_nor_chat_states() {
     assert!(["Wherefore", "juliet", "verona"].iter().all(|it| !stored.contains(it)));
 }
 
-/// All blocks in the database.
+/// Returns the contents of all stored trace blocks as one string.
 async fn stored(storage: &Storage) -> String {
     let mut stored = Vec::new();
     for bucket in 0..=32 {
@@ -126,7 +126,7 @@ async fn stored(storage: &Storage) -> String {
     String::from_utf8_lossy(&stored).into_owned()
 }
 
-/// A database whose clock only the test moves.
+/// A database with a manually controlled clock.
 struct Site {
     storage: Storage,
     time: Arc<Time>,
@@ -156,7 +156,7 @@ impl Site {
         }
     }
 
-    /// Starts a server without features, so it refuses all messages.
+    /// Starts a router with no features, which therefore rejects all messages.
     async fn start(&self, max_bytes: u64) -> Arc<Router> {
         let hosts = self.storage.hosts().seed(&["localhost"]).await.unwrap();
         let mut settings = router::Settings::default();
@@ -175,7 +175,8 @@ async fn send(router: &Arc<Router>, from: &str, to: &str, id: &str) {
         .await;
 }
 
-/// The IDs of the messages for Juliet since the start, and the gaps with their first and last minute.
+/// Searches the traces between `from` and Juliet. Returns the message IDs, and each gap's cause and start and end
+/// minute.
 async fn found(router: &Arc<Router>, from: &str) -> (Vec<String>, Vec<(GapCause, i64, i64)>) {
     let found = find_since(router, [from, JULIET], storage::time(START)).await;
     let minute = |at: jiff::Timestamp| (at.as_microsecond() - START) / MINUTE;
@@ -222,7 +223,7 @@ async fn floods_push_out_no_traces_of_others_and_their_gaps_are_reported() {
         send(&router, &format!("n{number}@a{number}.spam.example"), JULIET, "spam").await;
         send(&router, "tybalt@localhost", JULIET, &number.to_string()).await;
     }
-    // By a rare chance, one of them has the same share as the flood.
+    // Use two senders, in case one happens to hash to the same quota as the flood.
     let mut honest = Vec::new();
     for stranger in [REMOTE, "laurence@mantua.example"] {
         send(&router, stranger, JULIET, "honest").await;
@@ -240,7 +241,8 @@ async fn floods_push_out_no_traces_of_others_and_their_gaps_are_reported() {
         "{of_tybalt:?} {gaps:?}"
     );
 
-    // The next hour has new shares. Then so many domains write that they fill the memory, and the strangers' space.
+    // Quotas reset in the next hour. Then flood from enough domains to fill both the memory buffer and the storage for
+    // strangers.
     site.set_minute(60);
     found(&router, REMOTE).await;
     send(&router, "tybalt@localhost", JULIET, "again").await;

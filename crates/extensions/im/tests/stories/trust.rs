@@ -1,4 +1,4 @@
-//! How a sender stands to an account: trusted, contact or stranger.
+//! Sender trust levels: trusted, contact or stranger.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use crate::offline::{JULIET, says};
 const ROSALINE: &str = "rosaline@elsewhere.example";
 const MUC_USER: &str = "http://jabber.org/protocol/muc#user";
 
-/// How an address stands to Juliet.
+/// Returns the sender's trust level from Juliet's point of view.
 async fn trust(harness: &Harness, sender: &str) -> Trust {
     let juliet = harness.account("juliet@localhost").await;
-    juliet.profile(harness.router.storage()).await.expect("it loads");
+    juliet.profile(harness.router.storage()).await.expect("profile should load");
     harness.router.trust_policy().trust(&juliet, &jid(sender))
 }
 
@@ -99,12 +99,12 @@ async fn somebody_that_a_user_has_written_to_stays_a_contact_without_memory_and_
             .correspondents()
             .list(account)
             .await
-            .expect("it is read")
+            .expect("correspondents should load")
     };
     while stored().await.is_empty() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert_eq!(stored().await, [ROSALINE], "a message to a contact writes nothing");
+    assert_eq!(stored().await, [ROSALINE], "existing contacts should not be stored as correspondents");
     harness.router.accounts().forget_account(&jid("juliet@localhost"));
     assert_eq!(trust(&harness, ROSALINE).await, Trust::Contact);
 }
@@ -170,7 +170,7 @@ async fn a_stranger_gains_no_trust_by_way_of_a_local_service() {
         ("normal", "pubsub.localhost", text(), Trust::LocalStranger),
     ] {
         let xml = format!("<message type='{kind}' from='{from}'>{inside}</message>");
-        let message = Stanza::parse(xml.as_bytes()).expect("it is valid");
+        let message = Stanza::parse(xml.as_bytes()).expect("stanza should be valid");
         let sender = harness
             .router
             .trust_policy()
@@ -188,7 +188,7 @@ async fn a_property_says_whose_requests_reach_a_client() {
     random.session.set_flag(UNGUESSABLE_RESOURCE);
     says(&mut random, ROSALINE, "hi").await;
     balcony.sends("<presence to='shown@elsewhere.example'/>").await;
-    // Letters: the request arrives with `contacts`, `usual`, `everybody`.
+    // The last column lists the policies that deliver the IQ: `c` (contacts), `u` (usual) and `e` (everybody).
     for (from, resource, expected) in [
         ("localhost", "balcony", "cue"),
         (ROSALINE, "balcony", "cue"),

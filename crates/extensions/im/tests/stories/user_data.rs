@@ -199,7 +199,7 @@ async fn invalid_private_xml_is_refused() {
             &result("", ""),
         )
         .await;
-    // Of several elements, all are stored or none.
+    // Storing several elements is atomic.
     assert_eq!(
         refused(
             &mut romeo,

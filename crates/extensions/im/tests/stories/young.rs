@@ -1,4 +1,4 @@
-//! Young accounts and guests write to few people who are not their contacts.
+//! New accounts and guests can reach only a limited number of recipients outside their contacts.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use testkit::test_router::{Client, Harness};
 
 const BOT: &str = "bot@localhost/bot";
 
-/// A client of a young account that may write to two new recipients in an hour.
+/// Connects a client for a new account that is limited to two new recipients per hour.
 async fn young(harness: &Harness) -> Client {
     harness.young_account("bot@localhost").await;
     let client = harness.online(BOT).await;
@@ -40,7 +40,7 @@ async fn a_young_account_reaches_few_strangers_in_whatever_way() {
         assert!(!is_refused(&mut bot, &chat(to)).await, "{to}");
     }
     let listed = "<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='victim@localhost'/></query></iq>";
-    assert!(!is_refused(&mut bot, listed).await, "that makes no contact");
+    assert!(!is_refused(&mut bot, listed).await, "adding a roster item should not count as making contact");
     let muc = "http://jabber.org/protocol/muc";
     for stanza in [
         chat("victim@localhost"),
@@ -69,7 +69,7 @@ async fn a_young_account_reaches_few_strangers_in_whatever_way() {
     let mut bot = young(&harness).await;
     assert!(
         is_refused(&mut bot, &chat("victim@localhost")).await,
-        "a new login gives no more"
+        "logging in again should not reset the limit"
     );
     assert!(!is_refused(&mut bot, &chat("first@localhost")).await);
 }
@@ -98,7 +98,7 @@ async fn contacts_receipts_and_bans_do_not_count() {
     accounts
         .end_young_limits(new.session.account.id)
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     assert!(
         !is_refused(&mut new, &chat("third@localhost")).await,
         "an administrator has lifted the limits"

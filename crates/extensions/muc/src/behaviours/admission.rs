@@ -1,10 +1,10 @@
-//! Conditions for entering a room, apart from its password and its places.
+//! Admission checks for joining a room. The password and the occupant limit are checked separately.
 
 use protocol::{Condition, StanzaError, xep::muc::Affiliation};
 
 use crate::{rights::Right, room_request::RoomRequest};
 
-/// Checks whether the sender may enter.
+/// Checks that the sender is not kept out by a ban, a locked room or a members-only room.
 pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     let affiliation = request.privileges().affiliation;
     // §7.2.7.
@@ -19,25 +19,25 @@ pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     if request.room.config.is_members_only && affiliation < Affiliation::Member {
         return Err(StanzaError::with_text(
             Condition::RegistrationRequired,
-            "only members may enter this room",
+            "only members may join this room",
         ));
     }
     Ok(())
 }
 
-/// Opens a new room to others. Some clients never configure a room: they accept the default configuration with the first
-/// message or invitation.
+/// Unlocks a new room. Some clients never configure the rooms they create, so the first message or invitation counts as
+/// accepting the default configuration.
 pub(super) fn open(request: &mut RoomRequest<'_>) {
     request.room.is_locked = false;
 }
 
-/// §7.2.10: for others than its creator, a new room does not exist yet.
+/// Rejects anyone but an owner with `item-not-found` while the room is locked (§7.2.10).
 pub(super) fn check_open(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     if !request.room.is_locked || request.may(Right::Configure) {
         return Ok(());
     }
     Err(StanzaError::with_text(
         Condition::ItemNotFound,
-        "the creator has not opened this room yet",
+        "this room is locked until its creator configures it",
     ))
 }

@@ -1,4 +1,4 @@
-//! Presence of occupants (XEP-0045 §7.7).
+//! Occupant presence updates (XEP-0045 §7.7).
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use protocol::{Children, PresenceType, StanzaError};
 use super::{enter, leave, nicknames, places};
 use crate::{nickname::Nickname, notification::Cause, occupants::Occupant, room_request::RoomRequest};
 
-/// Changes the availability of the sender, or the nickname, or both.
+/// Updates the sender's availability, nickname, or both.
 pub(super) fn update(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
     let Some(occupant) = request.room.occupants.of(request.sender).cloned() else {
         leave::remove_stranger(request);
@@ -23,7 +23,7 @@ pub(super) fn update(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(
     Ok(())
 }
 
-/// Gives the sender's session another presence, and shows it to the others.
+/// Sets the presence of the sender's session and broadcasts it to the other occupants.
 pub(super) fn show(request: &mut RoomRequest<'_>, occupant: &Occupant, presence: Children) -> Arc<Occupant> {
     let mut updated = occupant.clone();
     let position = updated
@@ -32,7 +32,7 @@ pub(super) fn show(request: &mut RoomRequest<'_>, occupant: &Occupant, presence:
         .position(|session| session.jid == *request.sender);
     let mut session = updated
         .sessions
-        .remove(position.expect("the occupant was found by this device"));
+        .remove(position.expect("occupant was looked up by this session"));
     session.presence = presence;
     updated.sessions.push(session);
     let updated = request.put(updated);

@@ -1,4 +1,4 @@
-//! XEP-0486: MUC Avatars. A vCard with a picture of the room.
+//! Room avatars, stored in the room's vCard (XEP-0486).
 
 use protocol::{Condition, Element, PresenceType, Stanza, StanzaError, ns, sasl::scram::Hash, xep::avatar};
 
@@ -12,26 +12,27 @@ use crate::{
 /// Maximum size of the vCard in bytes.
 const MAX_BYTES: usize = 128 * 1024;
 
-/// Answers with the vCard.
+/// Responds with the room's vCard.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
     let vcard = request.facts.vcard.clone().map(Answer::Result);
     vcard.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "this room has no vCard"))
 }
 
-/// Stores the vCard; an empty one removes it.
+/// Sets the room's vCard, or removes it if `vcard` is empty.
 pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), StanzaError> {
     if !request.may(Right::Configure) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "only owners may change the picture of a room",
+            "only owners may change the room's avatar",
         ));
     }
     if vcard.to_xml().len() > MAX_BYTES {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "the picture is too large",
+            "the avatar is too large",
         ));
     }
+
     request.room.avatar_hash = hash(&vcard).map(Into::into);
     request.output.vcard = Some(vcard);
     let notification = configuration_message(request.room, &[status::CONFIGURATION_CHANGED]);
@@ -43,21 +44,21 @@ pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), S
     Ok(())
 }
 
-/// Sends the hash of the picture to the sender, who has just entered.
+/// Sends the avatar hash to an occupant who has just joined.
 pub(super) fn send(request: &mut RoomRequest<'_>) {
     if request.room.avatar_hash.is_some() {
         request.tell(request.sender, presence(request.room));
     }
 }
 
-/// Presence of the room itself with the hash, as in XEP-0153. Many clients learn of a picture only by it.
+/// Builds the room's own presence with the avatar hash (XEP-0153). Many clients discover the avatar only this way.
 fn presence(room: &RoomState) -> Stanza {
     let mut presence = Stanza::presence(PresenceType::Available).from(room.address.clone());
     avatar::set_id(&mut presence, room.avatar_hash.as_deref().unwrap_or_default());
     presence
 }
 
-/// Hash of the picture in a vCard, as in XEP-0153 §3.1; `None` if there is no picture.
+/// Returns the hash of the photo in `vcard` (XEP-0153 §3.1), or `None` if it has none.
 pub(crate) fn hash(vcard: &Element) -> Option<String> {
     let photo = vcard.find("PHOTO", ns::VCARD)?;
     let encoded = photo.find("BINVAL", ns::VCARD)?.own_text();

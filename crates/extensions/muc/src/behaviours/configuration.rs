@@ -1,4 +1,4 @@
-//! The configuration of a room: the form, its changes, and who learns of them (XEP-0045 §10.1, §10.2).
+//! Reading and changing the room configuration, and notifying occupants of changes (XEP-0045 §10.1, §10.2).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,7 +22,7 @@ use crate::{
     room_request::{Answer, RoomRequest},
 };
 
-/// Fields with whole lists of users, and their affiliations. Owners come first, so that nobody is on both lists.
+/// Form fields that hold an entire affiliation list. Owners are applied first so that no user ends up on both lists.
 const LISTS: [(&str, StaticText, Affiliation); 2] = [
     ("muc#roomconfig_roomowners", StaticText("Owners"), Affiliation::Owner),
     (
@@ -32,7 +32,7 @@ const LISTS: [(&str, StaticText, Affiliation); 2] = [
     ),
 ];
 
-/// Answers with the form.
+/// Responds with the configuration form.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
     request.require(Right::Configure)?;
     let lists = LISTS.iter().map(|(var, label, affiliation)| {
@@ -47,12 +47,13 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
     Ok(Answer::Result(Element::new("query", ns::MUC_OWNER).child(form)))
 }
 
-/// Changes the configuration. The first change opens a new room to others (§10.1.2).
+/// Applies a submitted configuration form. The first submission unlocks a new room (§10.1.2).
 pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
     if is_service(request.sender, &request.room.address) {
         check_names(form)?;
     }
+
     let before = Arc::clone(&request.room.config);
     let changed = before.changed_by(form)?;
     request.room.is_locked = false;
@@ -61,6 +62,7 @@ pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<()
         request.room.config = Arc::new(changed);
     }
     change_lists(request, form)?;
+
     if request.room.config.is_members_only && !before.is_members_only {
         remove_strangers(request);
     }
@@ -76,8 +78,7 @@ pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<()
     Ok(())
 }
 
-/// Clients may send settings that this server does not know. An administrator of the server is told of them, because
-/// they may be misspelled.
+/// Rejects unknown form fields, to catch a server administrator's typos. Clients are allowed to send unknown fields.
 fn check_names(form: &Form) -> Result<(), StanzaError> {
     let is_list = |var: &str| LISTS.iter().any(|(list, ..)| *list == var);
     let is_known = |var: &str| var == "FORM_TYPE" || is_list(var) || Config::has_setting(var);
@@ -86,17 +87,17 @@ fn check_names(form: &Form) -> Result<(), StanzaError> {
         None => Ok(()),
         Some("muc#roomconfig_enablelogging") => Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "rooms have no public log; to turn the archive on or off, set muc#roomconfig_enablearchiving",
+            "public logging is not supported; use muc#roomconfig_enablearchiving to enable or disable the archive",
         )),
         Some(unknown) => {
-            let text = format!("a room has no setting {unknown}");
+            let text = format!("unknown room setting {unknown}");
             Err(StanzaError::with_text(Condition::NotAcceptable, text))
         }
     }
 }
 
-/// An administrator of the server has created the room for its owner. It is open at once, and stays although nobody is
-/// in it.
+/// Configures and unlocks a room created by a server administrator. The room starts out empty, so it must be
+/// persistent.
 pub(super) fn create(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     request.room.config = Arc::new(Config {
         is_persistent: true,
@@ -108,11 +109,11 @@ pub(super) fn create(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), S
     }
     Err(StanzaError::with_text(
         Condition::NotAcceptable,
-        "a room without people has to be permanent",
+        "a room created without occupants must be persistent",
     ))
 }
 
-/// The creator does not want to configure the room, so it is destroyed. An open room stays as it is.
+/// Handles a canceled configuration form. A room that is still locked is destroyed; any other is left unchanged.
 pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
     if request.room.is_locked {
@@ -121,7 +122,7 @@ pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     Ok(())
 }
 
-/// Status codes for a change (§10.2.1).
+/// Returns the status codes that announce a configuration change (§10.2.1).
 fn codes(before: &Config, after: &Config) -> Vec<u16> {
     let mut codes = Vec::new();
     if before.addresses_for != after.addresses_for {
@@ -149,7 +150,7 @@ fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), Stanza
         let addresses = addresses.map(|address| address.trim().parse::<Jid>().map(|address| address.to_bare()));
         let addresses: Result<BTreeSet<Jid>, _> = addresses.collect();
         let addresses = addresses
-            .map_err(|_| StanzaError::with_text(Condition::NotAcceptable, "one of the addresses is invalid"))?;
+            .map_err(|_| StanzaError::with_text(Condition::NotAcceptable, "the list contains an invalid JID"))?;
         if addresses.iter().any(|address| address.local().is_none()) {
             return Err(StanzaError::with_text(
                 Condition::NotAcceptable,
@@ -161,7 +162,7 @@ fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), Stanza
     membership::check_owners(request, &before)
 }
 
-/// §10.2: a room that is now for members removes everybody else.
+/// Removes all non-members from a room that has become members-only (§10.2).
 fn remove_strangers(request: &mut RoomRequest<'_>) {
     let is_stranger = |occupant: &&Arc<Occupant>| request.room.affiliations.of(&occupant.user) < Affiliation::Member;
     let strangers: Vec<_> = request.room.occupants.iter().filter(is_stranger).cloned().collect();
@@ -170,7 +171,7 @@ fn remove_strangers(request: &mut RoomRequest<'_>) {
     }
 }
 
-/// Occupants whose role is no longer visible vanish for the others, and others appear.
+/// Broadcasts available or unavailable presence for occupants whose role has become visible or hidden.
 fn show_and_hide(request: &mut RoomRequest<'_>, before: &Config) {
     let occupants: Vec<_> = request.room.occupants.iter().cloned().collect();
     for occupant in occupants {

@@ -1,4 +1,4 @@
-//! Destruction of a room (XEP-0045 §10.9).
+//! Destroying a room (XEP-0045 §10.9).
 
 use protocol::{
     Element, PresenceType, Stanza, StanzaError, ns,
@@ -7,21 +7,21 @@ use protocol::{
 
 use crate::{notification::status, request::Destruction, rights::Right, room_request::RoomRequest};
 
-/// An owner destroys the room.
+/// Handles an owner's request to destroy the room.
 pub(super) fn request(request: &mut RoomRequest<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
     destroy(request, destruction);
     Ok(())
 }
 
-/// Removes everybody and destroys the room. Each session gets one stanza.
+/// Removes all occupants and destroys the room. Each session receives only its own unavailable presence.
 pub(super) fn destroy(request: &mut RoomRequest<'_>, destruction: &Destruction) {
     remove_everybody(request, Some(element(destruction)));
     request.output.destroyed = Some(destruction.clone());
 }
 
-/// Destroys a room whose creator leaves it before it is open.
-// COMPAT(Smack, 4.5): with the `<destroy/>` of §10.1.3 in the answer, its `leave()` blocks until it times out.
+/// Destroys a room whose creator left while it was still locked.
+// COMPAT(Smack, 4.5): `leave()` blocks until it times out if the response contains the `<destroy/>` from §10.1.3.
 pub(super) fn abandon(request: &mut RoomRequest<'_>) {
     remove_everybody(request, None);
     request.output.destroyed = Some(Destruction::default());

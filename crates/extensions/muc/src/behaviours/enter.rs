@@ -1,4 +1,4 @@
-//! Entering a room (XEP-0045 §7.2).
+//! Joining a room (XEP-0045 §7.2).
 
 use std::sync::Arc;
 
@@ -13,15 +13,17 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Lets the sender enter, with one more session if the user is in the room already.
+/// Handles a join. If the user is already in the room under this nickname, the session is added to that occupant.
 pub(super) fn enter(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), StanzaError> {
     if let Some(present) = request.room.occupants.of(request.sender).cloned() {
         return synchronize(request, &present, join);
     }
+
     admission::check(request)?;
     password::check(request, join)?;
     password::protect_new_room(request, join)?;
     places::take(request)?;
+
     let (nick, is_assigned) = nicknames::choose(request, &join.nick)?;
     let mut occupant = match request.room.occupants.named(nick.as_str()) {
         Some(present) => Occupant::clone(present),
@@ -42,13 +44,15 @@ pub(super) fn enter(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), St
         node: request.facts.node,
         presence,
     });
+
     let occupant = request.put(occupant);
     request.tell_others(&occupant, PresenceType::Available, &Cause::default());
     welcome(request, &occupant, join, is_assigned);
     Ok(())
 }
 
-/// §7.2.1: a client that enters although it is in the room has lost its synchronization. It gets everything again.
+/// Handles a join from a session that is already in the room. The client has lost sync, so it receives the full room
+/// state again (§7.2.1).
 fn synchronize(request: &mut RoomRequest<'_>, present: &Arc<Occupant>, join: &Join) -> Result<(), StanzaError> {
     let presence = presence(request, request.privileges());
     places::check_share(request, &presence)?;
@@ -65,7 +69,7 @@ fn synchronize(request: &mut RoomRequest<'_>, present: &Arc<Occupant>, join: &Jo
     Ok(())
 }
 
-/// Payloads of the stanza that the others may see in the presence of somebody in this position.
+/// Returns the presence payloads that may be broadcast for a sender with the given privileges.
 pub(super) fn presence(request: &RoomRequest<'_>, privileges: Privileges) -> Children {
     let mut children = request.stanza.children.clone();
     strip(&mut children);
@@ -75,7 +79,7 @@ pub(super) fn presence(request: &RoomRequest<'_>, privileges: Privileges) -> Chi
     children
 }
 
-/// §7.1: presence of the others, then that of the new occupant, old messages, and the subject.
+/// Sends the join sequence (§7.1): other occupants' presence, self-presence, history, and finally the subject.
 fn welcome(request: &mut RoomRequest<'_>, occupant: &Arc<Occupant>, join: &Join, is_assigned: bool) {
     let cause = Cause::default();
     let others = request
@@ -92,7 +96,8 @@ fn welcome(request: &mut RoomRequest<'_>, occupant: &Arc<Occupant>, join: &Join,
         announcement.to_one(request.room, occupant, request.sender)
     });
     request.output.notifications.extend(roster);
-    // An archive is no public log (§7.2.12), of which clients would have to warn with status 170.
+
+    // Status 170 is omitted: an archive is not a public log that clients must warn about (§7.2.12).
     let codes = [
         (request.room.config.is_non_anonymous(), status::NON_ANONYMOUS),
         (request.facts.is_new_room, status::CREATED),

@@ -1,4 +1,4 @@
-//! XEP-0317: administrators of the room give hats to users, and take them away, with commands (XEP-0050).
+//! Ad hoc commands (XEP-0050) that let room admins assign and remove hats (XEP-0317).
 
 use std::sync::Arc;
 
@@ -19,33 +19,33 @@ use crate::{
     room_request::{Answer, RoomRequest},
 };
 
-/// Command that gives a hat.
+/// Command node for assigning a hat.
 const GIVE: &str = "urn:xmpp:hats:commands:don";
-/// Command that takes a hat away.
+/// Command node for removing a hat.
 const TAKE: &str = "urn:xmpp:hats:commands:doff";
 const FORM: &str = "urn:xmpp:hats:commands";
 const USER: &str = "accountjid";
 const URI: &str = "hat";
 const TITLE: &str = "hat_title";
-/// Longest URI or title in bytes.
+/// Maximum length of a hat's URI or title.
 const TEXT_MAX_BYTES: usize = 300;
 
-/// The commands for the sender.
+/// Lists the commands available to the sender.
 pub(super) fn commands(request: &RoomRequest<'_>) -> Answer {
     let command = |(node, name): (&str, &str)| Item {
         jid: request.room.address.clone(),
         node: Some(node.to_owned()),
         name: Some(name.to_owned()),
     };
-    let all = [(GIVE, "Give a hat"), (TAKE, "Take a hat away")];
+    let all = [(GIVE, "Assign a hat"), (TAKE, "Remove a hat")];
     let items = Items {
         node: Some(ns::COMMANDS.to_owned()),
-        items: all.into_iter().filter(|_| may_manage(request)).map(command).collect(),
+        items: if may_manage(request) { all.into_iter().map(command).collect() } else { Vec::new() },
     };
     Answer::Result(items.to_element())
 }
 
-/// Runs a command: without a form, it answers with one.
+/// Executes a command, or responds with its form if none was submitted.
 pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<Answer, StanzaError> {
     if ![GIVE, TAKE].contains(&command.node.as_str()) {
         return Err(Condition::ItemNotFound.into());
@@ -53,9 +53,10 @@ pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<An
     if !may_manage(request) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "only administrators of the room manage hats",
+            "only room administrators may manage hats",
         ));
     }
+
     let (status, form) = match &command.form {
         _ if command.action == Action::Cancel => (Status::Canceled, None),
         None => {
@@ -89,25 +90,26 @@ fn form(node: &str) -> Form {
     let form = Form::of_type(FormKind::Form, FORM)
         .field(
             Field::new(USER, FieldKind::JidSingle)
-                .label("Address of the user")
+                .label("User's chat address")
                 .required(),
         )
-        .field(text(URI, "URI of the hat").required());
+        .field(text(URI, "Hat URI").required());
     if node == TAKE {
-        return form.title("Take a hat away");
+        return form.title("Remove a hat");
     }
-    form.title("Give a hat")
-        .field(text(TITLE, "Title; not needed if somebody has this hat already"))
+    form.title("Assign a hat")
+        .field(text(TITLE, "Title (optional if the hat is already in use)"))
 }
 
 fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), StanzaError> {
     let user = form.get(USER).and_then(|user| user.trim().parse::<Jid>().ok());
     let user = user.filter(|user| user.local().is_some()).map(|user| user.to_bare());
-    let user = user.ok_or_else(|| refused("the address of the user is missing or invalid"))?;
+    let user = user.ok_or_else(|| refused("the user's chat address is missing or invalid"))?;
     let uri = form.get(URI).unwrap_or_default().trim().to_owned();
     if uri.is_empty() || uri.len() > TEXT_MAX_BYTES || uri.contains(char::is_whitespace) {
-        return Err(refused("the URI of the hat is missing or invalid"));
+        return Err(refused("the hat URI is missing or invalid"));
     }
+
     let hats = &mut Arc::make_mut(&mut request.room.config).hats;
     if node == TAKE {
         if !hats.take(&user, &uri) {
@@ -120,10 +122,10 @@ fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), 
         let title = form.get(TITLE).map(str::trim).filter(|title| !title.is_empty());
         let title = title.or_else(|| hats.title(&uri)).map(str::to_owned);
         let title = title.filter(|title| title.len() <= TEXT_MAX_BYTES);
-        let title = title.ok_or_else(|| refused("a new hat needs a title, which is not too long"))?;
+        let title = title.ok_or_else(|| refused("the hat title is missing or too long"))?;
         let user = user.clone();
         if !hats.give(Hat { user, uri, title }) {
-            return Err(refused("there are too many hats"));
+            return Err(refused("too many hats"));
         }
     }
     show(request, &user);
@@ -134,7 +136,7 @@ fn refused(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text)
 }
 
-/// Sends everybody the presence of a user with the present hats.
+/// Rebroadcasts the user's presence so that all occupants see the updated hats.
 fn show(request: &mut RoomRequest<'_>, user: &Jid) {
     let occupants = request.room.occupants.iter().filter(|occupant| occupant.user == *user);
     for occupant in occupants.cloned().collect::<Vec<_>>() {

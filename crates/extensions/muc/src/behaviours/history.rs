@@ -1,4 +1,4 @@
-//! Old messages for users who enter (XEP-0045 §7.2.13).
+//! Discussion history sent on join (XEP-0045 §7.2.13).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::{
     state::RoomState,
 };
 
-/// Sends the sender the last messages, within the limits of the room and of the request.
+/// Sends recent messages to the joining session, subject to both the room's and the client's limits.
 pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
     let clock = &request.facts.clock;
     let (count, earliest) = range(request.room, limits, clock.time_of(request.now));
@@ -34,14 +34,14 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
     }
 }
 
-/// Whether somebody who enters with these limits may get older messages than those in memory.
+/// Returns whether a join with these limits may need messages older than those in the history cache.
 pub(crate) fn needs_older(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
     let (count, earliest) = range(room, limits, clock.time_of(now));
     let has_earlier = newest_first(room).any(|message| clock.time_of(message.id) < earliest);
     limits.bytes != Some(0) && !has_earlier && newest_first(room).count() < count
 }
 
-/// Number of messages for somebody who enters, and the time of the earliest.
+/// Returns the maximum number of messages to send and the earliest timestamp to include.
 fn range(room: &RoomState, limits: HistoryLimits, now: Timestamp) -> (usize, Timestamp) {
     let room_max = usize::try_from(room.config.history_max).unwrap_or(usize::MAX);
     let count = limits.stanzas.map_or(room_max, |stanzas| stanzas.min(room_max));
@@ -56,7 +56,7 @@ fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<Logged>> {
     messages.filter(|message| !is_subject_change(&message.stanza))
 }
 
-/// Forgets messages that an administrator of the server has deleted. The subject stays.
+/// Evicts cached messages that a server administrator has deleted. The subject is kept.
 pub(super) fn forget(request: &mut RoomRequest<'_>, before: LogId) {
     Arc::make_mut(&mut request.room.messages).forget(before);
 }

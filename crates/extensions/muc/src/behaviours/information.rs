@@ -1,4 +1,4 @@
-//! Service discovery of a room (XEP-0045 §6.4, §6.5, §7.12).
+//! Service discovery for a room (XEP-0045 §6.4, §6.5, §7.12).
 
 use protocol::{
     Child, Condition, StanzaError, ns,
@@ -17,13 +17,13 @@ use crate::{
     state::RoomState,
 };
 
-/// Node with the reserved nickname of whoever asks (§7.12).
+/// Disco node for querying the requester's reserved nickname (§7.12).
 const OWN_NICKNAME: &str = "x-roomuser-item";
 
-/// Features of every room.
+/// Features that every room advertises.
 const FEATURES: [&str; 17] = [
     ns::MUC,
-    // Messages come back with the id that the client gave them (§7.4).
+    // Reflected messages keep the client's `id` (§7.4).
     "http://jabber.org/protocol/muc#stable_id",
     // XEP-0410 §3.3.
     "http://jabber.org/protocol/muc#self-ping-optimization",
@@ -43,7 +43,7 @@ const FEATURES: [&str; 17] = [
     OFFLINE_FEATURE,
 ];
 
-/// Answers a request for information.
+/// Responds to a `disco#info` query.
 pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
     let info = match node {
         None => room_info(request),
@@ -53,7 +53,7 @@ pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answ
     Ok(Answer::Result(info.to_element()))
 }
 
-/// Answers with the occupants, if the sender may know them.
+/// Responds to a `disco#items` query with the occupants or commands that the sender is allowed to see.
 pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
     match node {
         None => {}
@@ -102,7 +102,7 @@ fn room_info(request: &RoomRequest<'_>) -> Info {
     ];
     let kinds = kinds.map(|(is_so, yes, no)| if is_so { yes } else { no });
     let registration = room.allows_registration.then_some(ns::REGISTER);
-    let archive = request.facts.archive_features.iter().filter(|_| room.is_archived);
+    let archive: &[&str] = if room.is_archived { request.facts.archive_features } else { &[] };
     let name = match room.title.as_str() {
         "" => request.room.address.local().unwrap_or_default(),
         title => title,
@@ -114,14 +114,14 @@ fn room_info(request: &RoomRequest<'_>) -> Info {
             .into_iter()
             .chain(kinds)
             .chain(registration)
-            .chain(archive.copied())
+            .chain(archive.iter().copied())
             .map(str::to_owned)
             .collect(),
         forms: vec![form(request)],
     }
 }
 
-/// Extended information. The subject is only for users who may read the messages.
+/// Builds the extended info form. The subject is included only if the sender may read the room's messages.
 fn form(request: &RoomRequest<'_>) -> Form {
     let room = &request.room.config;
     let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
@@ -133,14 +133,14 @@ fn form(request: &RoomRequest<'_>) -> Form {
         ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
         ("muc#roominfo_lang", Some(room.language.clone())),
         ("muc#roominfo_avatarhash", picture.clone()),
-        // Name before XEP-0486, which Gajim still expects.
+        // Gajim still expects this field name, which predates XEP-0486.
         ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", picture),
         ("muc#roominfo_slow_mode_duration", Some(room.slow_mode_secs.to_string())),
         ("muc#maxhistoryfetch", Some(room.history_max.to_string())),
         ("muc#roomconfig_pubsub", Some(room.pubsub_node.clone())),
         ("muc#roomconfig_allowinvites", flag(room.members_may_invite)),
     ];
-    // These two are there even if they are empty. Clients tell by them that a room has no name of its own.
+    // Include the name and description even if empty, so that clients can detect an unnamed room.
     let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
     let mut form = Form::of_type(FormKind::Result, INFO_FORM)
         .field(text("muc#roomconfig_roomname", &room.title))
@@ -153,7 +153,7 @@ fn form(request: &RoomRequest<'_>) -> Form {
     form
 }
 
-/// The registered type of a field (XEP-0045 §15.5, XEP-0486). Libraries check it.
+/// Returns a field's registered type (XEP-0045 §15.5, XEP-0486), which client libraries validate.
 fn kind_of(var: &str) -> FieldKind {
     match var {
         "muc#roominfo_subjectmod" | "muc#roomconfig_allowinvites" => FieldKind::Boolean,

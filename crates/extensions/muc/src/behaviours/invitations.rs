@@ -1,4 +1,4 @@
-//! Mediated invitations, and answers to them (XEP-0045 §7.8.2).
+//! Sending and declining mediated invitations (XEP-0045 §7.8.2).
 
 use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::muc::Affiliation};
 
@@ -11,7 +11,7 @@ use crate::{
     standing::Standing,
 };
 
-/// Invites users. To a room for members, an invitation makes them members.
+/// Forwards the sender's invitations. In a members-only room, the invitees also become members.
 pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
     request.occupant()?;
     if !request.may(Right::Invite) {
@@ -30,18 +30,18 @@ pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) 
     Ok(())
 }
 
-/// A stranger invites only users at this server and at the own domain. A third server would blame this one for the
-/// spam, and could not block its author.
+/// Restricts a stranger to inviting local users and users at the stranger's own domain. A third-party server would
+/// blame this server for any spam and could not block the real sender.
 fn check_stranger(request: &RoomRequest<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
     let is_at_third_domain = |Invitation { to, .. }: &Invitation| {
         !request.facts.invitees.contains_key(to.bare_str())
             && to.registrable_domain() != request.sender.registrable_domain()
     };
-    // The owner may have set the password in order to get rid of this occupant.
+    // Invitations reveal the password, which the owner may have set precisely to get rid of this occupant.
     let text = if request.room.config.is_password_protected {
-        "only members may invite others to a room with a password"
+        "only members may invite others to a password-protected room"
     } else if invitations.iter().any(is_at_third_domain) {
-        "only members may invite people of other servers; send a direct invitation instead"
+        "only members may invite users on other servers; send a direct invitation instead"
     } else {
         return Ok(());
     };
@@ -52,7 +52,7 @@ fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<
     let invitee = invitation.to.to_bare();
     let account = request.facts.invitees.get(&invitee).copied();
     if account == Some(Invitee::Unknown) {
-        let text = "there is no account with this address";
+        let text = "account not found";
         return Err(StanzaError::with_text(Condition::ItemNotFound, text));
     }
     match request.room.affiliations.of(&invitee) {
@@ -68,14 +68,14 @@ fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<
         }
         _ => {}
     }
-    // The inviter does not learn of a block.
+    // Drop the invitation silently so that the inviter cannot detect the block.
     if account != Some(Invitee::Blocking) {
         send(request, invitation);
     }
     Ok(())
 }
 
-/// Sends an invitation from the sender of the request, with the password of the room.
+/// Sends an invitation on the sender's behalf, including the room password if there is one.
 fn send(request: &mut RoomRequest<'_>, invitation: &Invitation) {
     let reason = invitation.reason.iter();
     let invite = Element::new("invite", ns::MUC_USER)
@@ -83,7 +83,7 @@ fn send(request: &mut RoomRequest<'_>, invitation: &Invitation) {
         .children_from(reason.map(|text| Element::new("reason", ns::MUC_USER).text(text)))
         .children_from(invitation.continuation.clone());
     let password = request.room.config.required_password();
-    // Many clients know only the element of a direct invitation (XEP-0249).
+    // Many clients only understand the direct invitation element (XEP-0249).
     let direct = Element::new("x", ns::CONFERENCE)
         .attr("jid", &request.room.address)
         .maybe_attr("password", password)
@@ -94,10 +94,10 @@ fn send(request: &mut RoomRequest<'_>, invitation: &Invitation) {
     request.pass_on(vec![invitation.to.clone()], message);
 }
 
-/// Tells an inviter who is still in the room that somebody does not want to come. The sender does not learn whether the
-/// inviter is there: anybody could find out who is in the room.
+/// Forwards a decline to the inviter, if still in the room. Succeeds either way, so that declines cannot be used to
+/// probe who is present.
 pub(super) fn decline(request: &mut RoomRequest<'_>, answer: &Invitation) -> Result<(), StanzaError> {
-    // Nobody else can have been invited. Without this check, they could write to the occupants of the room.
+    // Only users who may join can have been invited. Without this check, anyone could message the occupants.
     admission::check(request)?;
     if request.facts.is_blocked {
         return Ok(());

@@ -12,10 +12,10 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Longest presence of somebody who leaves whose content the others get, in bytes. No rate limits leaving.
+/// Maximum payload size of an exit presence. Larger payloads are dropped, because leaving is not rate limited.
 const LAST_WORDS_BYTES_MAX: usize = 1024;
 
-/// The sender's session leaves. If the creator's last session leaves a room that is not open yet, the room is destroyed
+/// Removes the sender's session. A room that is still locked is destroyed when its creator's last session leaves
 /// (§10.1.3).
 pub(super) fn leave(request: &mut RoomRequest<'_>) {
     let has_others = request
@@ -26,6 +26,7 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
     if request.room.is_locked && !has_others && !request.room.occupants.is_empty() {
         return destruction::abandon(request);
     }
+
     let (sender, mut presence) = (request.sender, enter::presence(request, request.privileges()));
     if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > LAST_WORDS_BYTES_MAX {
         presence.clear();
@@ -33,7 +34,7 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
     remove_session(request, sender, &presence, &Cause::default());
 }
 
-/// Removes a session from the room. The occupant stays as long as there is another one.
+/// Removes one session from the room. The occupant remains if it has other sessions.
 pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence: &Children, cause: &Cause) {
     let Some(occupant) = request.room.occupants.of(jid).cloned() else {
         return;
@@ -50,6 +51,7 @@ pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence:
         sessions: leaving,
         ..Occupant::clone(&occupant)
     };
+
     if staying.is_empty() {
         request.remove(&occupant);
         request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
@@ -63,7 +65,7 @@ pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence:
     request.tell_others(&rest, PresenceType::Available, &Cause::default());
 }
 
-/// Removes an occupant with all sessions.
+/// Removes an occupant along with all its sessions, and announces the removal.
 pub(super) fn remove(request: &mut RoomRequest<'_>, occupant: &Occupant, cause: &Cause) {
     let mut left = occupant.clone();
     left.sessions
@@ -74,7 +76,7 @@ pub(super) fn remove(request: &mut RoomRequest<'_>, occupant: &Occupant, cause: 
     request.tell_others(&left, PresenceType::Unavailable, cause);
 }
 
-/// §7.2.18: tells a client that it is no longer in the room, which it does not know yet.
+/// Sends a kick presence to a client that wrongly believes it is still in the room (§7.2.18).
 pub(super) fn remove_stranger(request: &mut RoomRequest<'_>) {
     let item = Item {
         affiliation: Some(Affiliation::None),

@@ -1,4 +1,4 @@
-//! Lists of users by affiliation or role (XEP-0045 §8.5, §9.2, §9.5, §9.8, §10.5, §10.8).
+//! Retrieving affiliation and role lists (XEP-0045 §8.5, §9.2, §9.5, §9.8, §10.5, §10.8).
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     room_request::{Answer, RoomRequest},
 };
 
-/// Answers with the list that the item names.
+/// Responds with the list for the requested affiliation or role.
 pub(super) fn read(request: &RoomRequest<'_>, wanted: &Item) -> Result<Answer, StanzaError> {
     let items = match (wanted.affiliation, wanted.role) {
         (Some(affiliation), _) => affiliated(request, affiliation)?,
@@ -27,7 +27,7 @@ pub(super) fn read(request: &RoomRequest<'_>, wanted: &Item) -> Result<Answer, S
 
 fn affiliated(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
-        // Clients that read all lists ask for this one, too.
+        // Clients that fetch every list also request this one.
         Affiliation::None => return request.require(Right::ReadBans).map(|()| Vec::new()),
         Affiliation::Outcast => request.require(Right::ReadBans)?,
         _ => request.require(Right::ReadMembers)?,
@@ -40,7 +40,7 @@ fn affiliated(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec
         let nick = entry.nick.as_ref().or(present.map(|occupant| &occupant.nick));
         Item {
             affiliation: Some(affiliation),
-            // COMPAT(Converse.js, 14): it misreads this optional attribute, and then treats no owner as a moderator.
+            // COMPAT(Converse.js, 14): misreads this optional attribute and stops treating owners as moderators.
             role: None,
             jid: Some(address.clone()),
             nick: nick.map(|nick| nick.as_str().to_owned()),

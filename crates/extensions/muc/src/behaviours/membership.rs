@@ -1,4 +1,4 @@
-//! Changes of affiliations: bans, members, administrators and owners (XEP-0045 §9.1–§9.5, §10.3–§10.8).
+//! Affiliation changes: bans, members, admins and owners (XEP-0045 §9.1–§9.5, §10.3–§10.8).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,13 +22,14 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Changes affiliations and roles. If one change is refused, none is made.
+/// Applies affiliation and role changes atomically: if one is rejected, none takes effect.
 pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Result<(), StanzaError> {
-    // Before anything else: other errors would tell who is in the room.
+    // Check privileges first, because the other errors would reveal who is in the room.
     let privileges = request.privileges();
     if privileges.affiliation < Affiliation::Admin && privileges.role < Role::Moderator {
         return Err(Condition::Forbidden.into());
     }
+
     let before = Arc::clone(&request.room.affiliations);
     for item in items {
         match (item.affiliation, item.role) {
@@ -44,17 +45,19 @@ pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Res
     check_owners(request, &before)
 }
 
-/// §10.4: a room keeps at least one owner. It can only lose the last one with that user's account.
+/// Rejects a change that removes the room's last owner (§10.4). Only account deletion can leave a room ownerless.
 pub(super) fn check_owners(request: &RoomRequest<'_>, before: &Affiliations) -> Result<(), StanzaError> {
     let has_owner = |affiliations: &Affiliations| affiliations.list(Affiliation::Owner).next().is_some();
     if has_owner(&request.room.affiliations) || !has_owner(before) {
         return Ok(());
     }
-    Err(StanzaError::with_text(Condition::Conflict, "the room needs an owner"))
+    Err(StanzaError::with_text(Condition::Conflict, "the room must have at least one owner"))
 }
 
-/// Clients that send a list back repeat the roles in it. But a lower role is a kick or a loss of voice, and is not
-/// ignored.
+/// Applies an item that has both an affiliation and a role.
+///
+/// Clients echo the roles when they resubmit a list, so the role is ignored unless it is a demotion, such as a kick or
+/// a revocation of voice.
 fn change_both(
     request: &mut RoomRequest<'_>,
     item: &Item,
@@ -94,26 +97,27 @@ fn change(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) 
             "a whole domain can only be banned",
         ));
     }
-    // Removing an entry that does not exist would seem to work, and change nothing.
+    // There is no direct entry to remove, so the request would appear to succeed without changing anything.
     if affiliation == Affiliation::None
         && before > affiliation
         && request.room.affiliations.own(&address) == affiliation
     {
         return Err(StanzaError::with_text(
             Condition::Conflict,
-            "this person has the affiliation as a member of a group",
+            "this user's affiliation is inherited from a group",
         ));
     }
     if affiliation == Affiliation::Outcast && request.room.affiliations.is_owner_by_group(&address) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
-            "this person owns the room as a member of a group",
+            "this user is a room owner through a group",
         ));
     }
+
     let entry = Affiliated {
         affiliation,
         nick: reserved_nick(request, &address, item, affiliation)?,
-        reason: item.reason.clone().filter(|_| affiliation != Affiliation::None),
+        reason: if affiliation == Affiliation::None { None } else { item.reason.clone() },
         is_granted: true,
         gets_messages: affiliation >= Affiliation::Member && request.room.affiliations.gets_messages(&address),
     };
@@ -122,12 +126,12 @@ fn change(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) 
         actor: request.actor(),
         ..Cause::default()
     };
-    // §9.3 recommends an invitation for a new member. Clients such as Gajim and Dino send it: the room would repeat it.
+    // §9.3 recommends inviting a new member, but clients such as Gajim and Dino already do, so the room does not.
     set(request, &address, entry, &cause)
 }
 
-/// The address that a change is for. Bans and other affiliations belong to addresses, so a nickname is only good for
-/// somebody who is in the room (§9.1).
+/// Returns the bare JID that `item` refers to. Affiliations are keyed by JID, so a nickname works only for a current
+/// occupant (§9.1).
 fn address(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
     if let Some(jid) = &item.jid {
         return Ok(jid.to_bare());
@@ -135,12 +139,12 @@ fn address(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
     let occupant = item.nick.as_deref().and_then(|nick| request.room.occupants.named(nick));
     let user = occupant.map(|occupant| occupant.user.clone());
     user.ok_or_else(|| {
-        let text = "nobody in this room has this nickname; name the address instead";
+        let text = "no occupant has this nickname; use the user's chat address instead";
         StanzaError::with_text(Condition::ItemNotFound, text)
     })
 }
 
-/// The nickname that is reserved after the change. Only members and above have one.
+/// Returns the user's reserved nickname after the change. Only members and above can reserve one.
 fn reserved_nick(
     request: &RoomRequest<'_>,
     address: &Jid,
@@ -150,9 +154,11 @@ fn reserved_nick(
     if affiliation <= Affiliation::None {
         return Ok(None);
     }
-    match item.nick.as_deref().filter(|_| item.jid.is_some()) {
+    // Without a JID, the nickname only identifies the occupant.
+    let requested = if item.jid.is_some() { item.nick.as_deref() } else { None };
+    match requested {
         None => Ok(request.room.affiliations.nick_of(address).cloned()),
-        // §9.5.
+        // §9.5: an empty nickname clears the reservation.
         Some("") => Ok(None),
         Some(nick) => {
             let nick = Nickname::parse(nick, &request.room.address)?;
@@ -162,7 +168,7 @@ fn reserved_nick(
     }
 }
 
-/// Changes the affiliation of an address without checking rights, with all consequences for occupants.
+/// Sets the affiliation of a user or domain and updates the affected occupants. Does not check the sender's privileges.
 pub(super) fn set(
     request: &mut RoomRequest<'_>,
     address: &Jid,
@@ -174,9 +180,10 @@ pub(super) fn set(
         LISTS.count_refusal();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "the lists of this room are full",
+            "this room's affiliation lists are full",
         ));
     }
+
     let concerned = request.room.occupants.of_address(address).into_iter();
     let concerned: Vec<_> = concerned
         .map(|occupant| (affiliations.of(&occupant.user), occupant))
@@ -186,7 +193,8 @@ pub(super) fn set(
     if request.room.affiliations.of(address) != before {
         announce_absent(request, address);
     }
-    // Hundreds may be banned at once. They need not see each other leave.
+
+    // A domain ban can hit hundreds of occupants. Remove them all first so that they do not see each other leave.
     for (_, occupant) in &concerned {
         if request.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
             request.remove(occupant);
@@ -198,8 +206,10 @@ pub(super) fn set(
     Ok(())
 }
 
-/// §10.3, §10.6, §10.7: announces the new affiliation of somebody whose presence does not show it. Clients need the
-/// members of a private room to encrypt for them. Only occupants who see real addresses are told.
+/// Announces an affiliation change for a user who is not in the room (§10.3, §10.6, §10.7).
+///
+/// Clients need a private room's member list for end-to-end encryption. Only occupants who can see real JIDs are
+/// notified.
 fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
     let room = &*request.room;
     if room.is_locked || !room.occupants.of_user(address).is_empty() {
@@ -216,7 +226,7 @@ fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
     if to.is_empty() {
         return;
     }
-    // A client that enters later reads the lists.
+    // No need to store the message: clients that join later fetch the lists.
     let message = Stanza::message(MessageType::Normal)
         .from(room.address.clone())
         .child(&user_element(Some(&item), &[]))
@@ -224,7 +234,8 @@ fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
     request.output.notifications.push(Notification::to_these(message, to));
 }
 
-/// Kicks the occupants that the server has blocked, and removes their entries that no administrator has made.
+/// Kicks occupants who are on the server's blocklist, and removes blocked users' affiliations unless an admin granted
+/// them.
 pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(&Jid) -> bool) {
     let entries = request
         .room
@@ -234,6 +245,7 @@ pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(
     for address in entries.cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut request.room.affiliations).set(&address, Affiliated::default());
     }
+
     let occupants = request
         .room
         .occupants
@@ -244,7 +256,7 @@ pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(
         request.remove(occupant);
     }
     let cause = Cause {
-        reason: Some("The server has blocked this address.".to_owned()),
+        reason: Some("This chat address has been blocked by the server.".to_owned()),
         ..Cause::code(status::KICKED)
     };
     for occupant in &occupants {
@@ -252,7 +264,7 @@ pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(
     }
 }
 
-/// Replaces the affiliations that users have as members of groups.
+/// Replaces the affiliations inherited from groups and updates the affected occupants.
 pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffiliation]) {
     let occupants = request.room.occupants.iter().cloned();
     let occupants: Vec<_> = occupants
@@ -271,7 +283,7 @@ pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffili
     }
 }
 
-/// Applies a changed affiliation to an occupant: a new role, or the end of the visit.
+/// Updates an occupant's role after an affiliation change, or removes the occupant if no longer admitted.
 fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
     let new = request.room.affiliations.of(&occupant.user);
     if old == new {
@@ -291,7 +303,7 @@ fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, c
     }
 }
 
-/// §10.5: replaces the whole list of one affiliation by that of a form. Users who are no longer on it become
+/// Replaces an entire affiliation list with one submitted in a form (§10.5). Users dropped from the list become
 /// members.
 pub(super) fn replace_list(
     request: &mut RoomRequest<'_>,
@@ -304,7 +316,7 @@ pub(super) fn replace_list(
         .list(affiliation)
         .map(|(address, _)| address.clone())
         .collect();
-    // An owner is no administrator besides.
+    // An owner who is also listed as an admin remains an owner.
     let added = addresses
         .iter()
         .filter(|address| request.room.affiliations.own(address) < affiliation);

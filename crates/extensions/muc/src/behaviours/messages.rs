@@ -1,4 +1,4 @@
-//! Messages to everybody in the room (XEP-0045 §7.4).
+//! Groupchat messages (XEP-0045 §7.4).
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Sends the sender's message to everybody. `retractions` replace those in the message: see [`send_to_all`].
+/// Checks voice and slow mode, then broadcasts the sender's message. See [`send_to_all`] for `retractions`.
 pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
     if !request.may(Right::Speak) {
@@ -28,13 +28,14 @@ pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Res
     Ok(())
 }
 
-/// Sends the message in the name of an occupant, without further checks. `retractions` are those whose author the room
-/// has checked. Others are removed.
+/// Broadcasts the message from `occupant` without further checks.
+///
+/// Any retraction elements in the message are replaced by `retractions`, whose authorship the caller has verified.
 pub(super) fn send_to_all(request: &mut RoomRequest<'_>, occupant: &Occupant, retractions: &[Child]) {
     send_from(request, occupant.address.clone(), &occupant.id, retractions);
 }
 
-/// Like [`send_to_all`], with the address in the room and the occupant ID of the sender.
+/// Broadcasts the message like [`send_to_all`], but from an explicit occupant JID and occupant ID.
 pub(super) fn send_from(request: &mut RoomRequest<'_>, address: Jid, id: &str, retractions: &[Child]) {
     let mut stanza = Stanza {
         to: None,
@@ -47,10 +48,10 @@ pub(super) fn send_from(request: &mut RoomRequest<'_>, address: Jid, id: &str, r
     publish(request, stanza.child(&occupant_id(id)));
 }
 
-/// Sends a message to everybody. Stores it if [`is_kept`] says so.
+/// Broadcasts `stanza`, and adds it to the room's log if it satisfies [`is_kept`].
 pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
     let is_message = matches!(request.stanza.kind, Kind::Message(_));
-    let origin = request.facts.origin.filter(|_| is_message);
+    let origin = if is_message { request.facts.origin } else { None };
     request.output.public = origin;
     let logged = |stanza| Logged {
         id: request.now,
@@ -62,6 +63,7 @@ pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
         request.output.unstored = router::is_news(&stanza).then(|| Box::new(logged(stanza.clone())));
         return request.output.notifications.push(Notification::to_everybody(stanza));
     }
+
     let message = Arc::new(logged(stanza));
     let stanza = message.live(&request.room.address);
     request.output.notifications.push(Notification::to_everybody(stanza));

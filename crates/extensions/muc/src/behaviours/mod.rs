@@ -1,4 +1,4 @@
-//! Behaviours of rooms, one file for each. [`handle`] finds the right one for a request.
+//! Request handlers, one module per room feature. [`handle`] dispatches to them.
 
 mod admission;
 mod availability;
@@ -45,10 +45,10 @@ use crate::{
     screening,
 };
 
-/// Handles a request.
+/// Dispatches a parsed request to its handler.
 ///
 /// # Errors
-/// The error for the sender.
+/// Returns the stanza error to bounce to the sender.
 pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<Answer, StanzaError> {
     match parsed {
         Request::Ignore | Request::Undelivered => {}
@@ -115,9 +115,9 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         IqRequest::ForgetMessages(before) => history::forget(request, before),
         IqRequest::SetSubject(text) => subject::set(request, &text),
         IqRequest::Resolve { sender, nick } => return screening::resolve(request.room, &sender, &nick),
-        // The task of the room ends, and the next one reads the database.
+        // The room task exits after this request, and its successor loads the room from the database.
         IqRequest::Reload => {}
-        // The task of the room passes these on.
+        // The room task hands these to the archive before dispatching.
         IqRequest::QueryArchive => return Err(Condition::ServiceUnavailable.into()),
     }
     Ok(Answer::Done)

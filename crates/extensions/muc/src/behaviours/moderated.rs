@@ -1,4 +1,4 @@
-//! Moderated rooms: visitors request voice, and moderators decide (XEP-0045 §7.13, §8.6).
+//! Requesting and granting voice in moderated rooms (XEP-0045 §7.13, §8.6).
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use protocol::{
 use super::roles;
 use crate::{notification::Notification, occupants::Occupant, rights::Right, room_request::RoomRequest};
 
-/// Field with a moderator's decision.
+/// Form field that carries the moderator's decision.
 const ALLOW: &str = "muc#request_allow";
 
-/// Handles a form of a visitor who requests voice, or of a moderator who decides on a request.
+/// Handles a submitted form: either a visitor's voice request or a moderator's decision on one.
 pub(super) fn submit(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
     match form.find(ALLOW) {
@@ -30,7 +30,7 @@ fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError>
     if form.get_bool(ALLOW) != Some(true) {
         return Ok(());
     }
-    // Before anything else: other errors would tell who is in the room.
+    // Check privileges first, because the other errors would reveal who is in the room.
     request.require(Right::ReadRoles)?;
     let by_address = || {
         let visitor: Jid = form.get("muc#jid")?.parse().ok()?;
@@ -51,13 +51,15 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
         return Ok(());
     }
     request.require(Right::RequestVoice)?;
+
     let pause_secs = request.room.config.voice_request_interval_secs;
     let pauses = Arc::make_mut(&mut request.room.voice_request_pauses);
     if !pauses.begin(request.sender, request.now.timestamp(), pause_secs) {
         let pause = counted(pause_secs, "second", "seconds");
-        let text = format!("voice can be requested every {pause}");
+        let text = format!("you can request voice only once every {pause}");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Wait));
     }
+
     let moderators = request
         .room
         .occupants
@@ -71,11 +73,11 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
     Ok(())
 }
 
-/// Form that asks a moderator to decide.
+/// Builds the approval form that is sent to moderators.
 fn voice_request_form(visitor: &Jid, occupant: &Occupant) -> Form {
     Form::of_type(FormKind::Form, REQUEST_FORM)
-        .title("Request for voice")
-        .instruction("Somebody would like to speak in this room.")
+        .title("Voice request")
+        .instruction("A visitor would like to speak in this room.")
         .field(
             Field::new("muc#role", FieldKind::ListSingle)
                 .label("Requested role")
@@ -84,7 +86,7 @@ fn voice_request_form(visitor: &Jid, occupant: &Occupant) -> Form {
         )
         .field(
             Field::new("muc#jid", FieldKind::JidSingle)
-                .label("Address")
+                .label("Chat address")
                 .value(visitor.as_str()),
         )
         .field(
@@ -94,7 +96,7 @@ fn voice_request_form(visitor: &Jid, occupant: &Occupant) -> Form {
         )
         .field(
             Field::new(ALLOW, FieldKind::Boolean)
-                .label("Give voice to this person?")
+                .label("Grant voice to this visitor?")
                 .value("0"),
         )
 }

@@ -1,4 +1,4 @@
-//! Nicknames: conflicts, reserved ones, and changes (XEP-0045 §7.2.8, §7.6).
+//! Nickname conflicts, reservations and changes (XEP-0045 §7.2.8, §7.6).
 
 use protocol::{Children, Condition, Jid, PresenceType, StanzaError};
 
@@ -11,8 +11,7 @@ use crate::{
     state::RoomState,
 };
 
-/// The nickname for somebody who enters: the wanted one, unless the room demands the reserved one. Then the second
-/// value is true.
+/// Returns the nickname for a joining user, and whether the room overrode the requested nickname with the reserved one.
 pub(super) fn choose(request: &RoomRequest<'_>, wanted: &Nickname) -> Result<(Nickname, bool), StanzaError> {
     if let Some(reserved) = demanded(request.room, request.sender)
         && reserved != wanted
@@ -23,25 +22,23 @@ pub(super) fn choose(request: &RoomRequest<'_>, wanted: &Nickname) -> Result<(Ni
     Ok((wanted.clone(), false))
 }
 
-/// The reserved nickname of a user, if the room demands it.
+/// Returns the user's reserved nickname if the room requires its use.
 pub(super) fn demanded<'a>(room: &'a RoomState, user: &Jid) -> Option<&'a Nickname> {
-    let reserved = room.affiliations.nick_of(user);
-    reserved.filter(|_| room.config.requires_reserved_nickname)
+    if room.config.requires_reserved_nickname { room.affiliations.nick_of(user) } else { None }
 }
 
-/// Checks that nobody else has a nickname, in the room or reserved.
+/// Checks that `nick` is neither in use by nor reserved for anyone other than `user`.
 pub(super) fn check_free(room: &RoomState, nick: &Nickname, user: &Jid) -> Result<(), StanzaError> {
     if room.occupants.is_taken(nick, user) || room.affiliations.is_reserved(nick, user) {
         return Err(StanzaError::with_text(
             Condition::Conflict,
-            "somebody else has this nickname, or one that looks like it",
+            "this nickname, or one that looks like it, is already taken",
         ));
     }
     Ok(())
 }
 
-/// Moves the sender's session to another nickname. Other sessions of the user keep theirs, so the old nickname stays as
-/// long as one of them has it.
+/// Changes the nickname of the sender's session. Any other sessions of the same occupant keep the old nickname.
 pub(super) fn change(
     request: &mut RoomRequest<'_>,
     old: &Occupant,
@@ -101,7 +98,7 @@ fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaE
     check_free(request.room, new, request.sender)
 }
 
-/// Tells the session, and the others if the nickname is gone, that it has another one now.
+/// Announces the nickname change to the session itself and, if the old nickname was vacated, to the other occupants.
 fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &Nickname, is_gone: bool) {
     let cause = Cause {
         new_nick: Some(new.clone()),
@@ -111,7 +108,7 @@ fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &
     if is_gone {
         return request.tell_others(moved, PresenceType::Unavailable, &cause);
     }
-    // The nickname stays for the user's other sessions, which this one sees like anybody else.
+    // The user's other sessions keep the old nickname, so this session now sees them as a separate occupant.
     let Some(rest) = request.room.occupants.named(moved.nick.as_str()).cloned() else {
         return;
     };
@@ -125,7 +122,7 @@ fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &
     request.tell_others(&rest, PresenceType::Available, &Cause::default());
 }
 
-/// Address of an occupant with this nickname.
+/// Returns the occupant JID (`room@service/nick`) for a nickname.
 pub(super) fn address(room: &RoomState, nick: &Nickname) -> Result<Jid, StanzaError> {
     let address = room.address.with_resource(nick.as_str());
     address.map_err(|_| Condition::JidMalformed.into())

@@ -1,4 +1,4 @@
-//! Rooms with a password (XEP-0045 §7.2.5).
+//! Password-protected rooms (XEP-0045 §7.2.5).
 
 use std::sync::Arc;
 
@@ -6,8 +6,7 @@ use protocol::{Condition, StanzaError};
 
 use crate::{request::Join, rights::Right, room_request::RoomRequest};
 
-/// Checks the password of somebody who enters. Owners can read the password in the configuration, so they need not send
-/// it.
+/// Checks a joining user's password. Owners are exempt, since they can read it from the configuration anyway.
 pub(super) fn check(request: &RoomRequest<'_>, join: &Join) -> Result<(), StanzaError> {
     let Some(password) = request.room.config.required_password() else {
         return Ok(());
@@ -17,13 +16,14 @@ pub(super) fn check(request: &RoomRequest<'_>, join: &Join) -> Result<(), Stanza
     }
     Err(StanzaError::with_text(
         Condition::NotAuthorized,
-        "the password of the room is missing or wrong",
+        "the room password is missing or incorrect",
     ))
 }
 
-/// A creator who enters with a password expects that others need it, too. Prosody does the same.
+/// Protects a new room with the password that its creator joined with, as the creator would expect. Prosody does the
+/// same.
 pub(super) fn protect_new_room(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), StanzaError> {
-    if let Some(password) = join.password.as_deref().filter(|_| request.facts.is_new_room) {
+    if request.facts.is_new_room && let Some(password) = join.password.as_deref() {
         request.room.config = Arc::new(request.room.config.with_password(password)?);
     }
     Ok(())

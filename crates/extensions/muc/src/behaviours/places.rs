@@ -1,8 +1,8 @@
-//! Places in a room (XEP-0045 §7.2.9), and the part of them that strangers may take.
+//! The occupant limit (XEP-0045 §7.2.9) and the slot quota for strangers.
 //!
-//! Strangers together have three quarters of the places. One domain may have as many as it leaves free, so a few
-//! hostile domains cannot keep the others out. Each session of a stranger takes a place, and a long presence takes
-//! several: everybody who enters gets it.
+//! Strangers share three quarters of a room's slots. A domain may use only as many slots as it leaves free, so a few
+//! hostile domains cannot lock out the rest. Each stranger session takes one slot, or several if its presence is large,
+//! because that presence is sent to every user who joins.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,42 +21,45 @@ use crate::{
     state::RoomState,
 };
 
-/// Maximum number of sessions with which one user is in a room. Other servers may let their users have any number.
+/// Maximum number of sessions per user in a room. Remote servers may not limit their users' sessions at all.
 const SESSIONS_MAX: usize = 100;
-/// Size of the address and the presence of a session for which it needs another place, in bytes.
+/// A session takes one additional slot for every this many bytes of JID and presence.
 const PLACE_BYTES: usize = 1024;
 
 pub(crate) const PLACES: Limit = Limit {
     name: "muc_places",
-    subject: "Occupants of a room",
+    subject: "Room occupants",
     unit: Unit::Count,
     bounds: &[
         ("room", Bound::Property("muc.max_occupants")),
-        ("devices of a user", Bound::Fixed(SESSIONS_MAX)),
+        ("sessions per user", Bound::Fixed(SESSIONS_MAX)),
     ],
-    excess: "Entering is refused. Strangers have three quarters of the places, and one remote domain as many as it \
-             leaves free. In a full room, members and local users take the places of strangers.",
+    excess: "The join is rejected. Strangers share three quarters of the slots, and a remote domain may use only as \
+         many as it leaves free. In a full room, members and local users displace strangers.",
 };
 
-/// The strangers in a room, as far as a request needs them.
+/// Slot usage by strangers, computed for one request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Strangers {
-    /// Places of all of them.
+    /// Slots used by all strangers.
     places: usize,
-    /// Places of those at the sender's domain.
+    /// Slots used by strangers from the sender's domain.
     places_of_domain: usize,
-    /// An occupant of the domain that has the most, unless no domain has more than one.
+    /// Occupant to kick if the room is full, taken from the domain with the most strangers. `None` if no domain has
+    /// more than one.
     displaceable: Option<Arc<Occupant>>,
 }
 
 impl Strangers {
-    /// Counts them for a presence of this sender, unless that needs no count.
+    /// Computes the usage for a presence from `sender`. Skips the scan unless the sender is a stranger or is joining a
+    /// full room.
     pub(crate) fn count(cx: &Context, room: &RoomState, settings: &Settings, sender: &Jid, standing: Standing) -> Self {
         let is_full_for_sender =
             room.occupants.len() >= capacity(room, settings) && room.occupants.of(sender).is_none();
         if standing != Standing::Stranger && !is_full_for_sender {
             return Self::default();
         }
+
         let mut domains: BTreeMap<&str, Vec<&Arc<Occupant>>> = BTreeMap::new();
         for occupant in room.occupants.iter() {
             if Standing::of(cx, room, &occupant.shown().jid) == Standing::Stranger {
@@ -66,6 +69,7 @@ impl Strangers {
                     .push(occupant);
             }
         }
+
         let places = |occupants: &Vec<&Arc<Occupant>>| -> usize {
             let sessions = occupants.iter().flat_map(|occupant| &occupant.sessions);
             sessions
@@ -82,32 +86,32 @@ impl Strangers {
     }
 }
 
-/// Finds a place for a further session of the sender. Administrators may enter a full room.
+/// Makes room for the sender's new session, displacing a stranger if necessary. Admins may join a full room.
 pub(super) fn take(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     let own = request.room.occupants.of_user(request.sender);
     if own.iter().map(|occupant| occupant.sessions.len()).sum::<usize>() >= SESSIONS_MAX {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "you are in this room with too many devices",
+            "you have joined this room from too many devices",
         ));
     }
     let is_full = request.room.occupants.len() >= capacity(request.room, &request.facts.settings);
     if !is_full || request.may(Right::EnterFullRoom) || !own.is_empty() {
         return Ok(());
     }
-    let displaceable = request.facts.strangers.displaceable.as_ref();
-    let Some(stranger) = displaceable.filter(|_| request.facts.standing != Standing::Stranger) else {
-        return Err(full("the room is full"));
+    let stranger = match request.facts.strangers.displaceable.as_ref() {
+        Some(stranger) if request.facts.standing != Standing::Stranger => stranger,
+        _ => return Err(full("the room is full")),
     };
     let cause = Cause {
-        reason: Some("The room is full, and its members come first.".to_owned()),
+        reason: Some("The room is full, and members have priority.".to_owned()),
         ..Cause::code(status::KICKED)
     };
     leave::remove(request, stranger, &cause);
     Ok(())
 }
 
-/// Checks that the sender's session may have this presence within the part of the strangers.
+/// Checks that giving the sender's session this presence stays within the strangers' slot quota.
 pub(super) fn check_share(request: &RoomRequest<'_>, presence: &Children) -> Result<(), StanzaError> {
     let sessions = request.room.occupants.of(request.sender).into_iter();
     let mut sessions = sessions.flat_map(|occupant| &occupant.sessions);
@@ -123,13 +127,14 @@ pub(super) fn check_share(request: &RoomRequest<'_>, presence: &Children) -> Res
     if request.facts.standing != Standing::Stranger || more == 0 || strangers.places_of_domain + more <= free {
         return Ok(());
     }
+
     PLACES.count_refusal();
-    // The domain is to blame only if it would be refused without any other strangers, too.
+    // Blame the domain only if it would be over quota even with no other strangers in the room.
     if 2 * strangers.places_of_domain + more > part {
         let _ = request.facts.exceeded.set(&PLACES);
     }
     Err(full(
-        "the room has no more places for your server; ask an owner of the room to make you a member",
+        "the room cannot admit more users from your server; ask a room owner to make you a member",
     ))
 }
 

@@ -1,4 +1,4 @@
-//! Messages of programs to everybody. A program has no session, so it does not enter the room.
+//! Groupchat messages posted by API clients, which have no session and therefore never join the room.
 
 use protocol::{
     Condition, StanzaError, ns,
@@ -8,12 +8,12 @@ use protocol::{
 use super::{admission, messages, nicknames, slow_mode};
 use crate::{nickname::Nickname, room_request::RoomRequest};
 
-/// Sends the message of a program that acts for a local account, or for a host.
+/// Broadcasts a message that an API client posts on behalf of a local account or a host.
 pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> Result<(), StanzaError> {
     if request.stanza.has("subject", ns::CLIENT) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "a program cannot change the subject",
+            "API clients cannot change the subject",
         ));
     }
     let address = match request.sender.local() {
@@ -27,7 +27,7 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
             };
             nicknames::address(request.room, &nicknames::choose(request, &wanted)?.0)?
         }
-        // An administrator has given the room a webhook. Nobody may silence it by taking its nickname.
+        // Sent by a webhook that an administrator set up. Taking its nickname must not silence it.
         None => match wanted.filter(|nick| nicknames::check_free(request.room, nick, request.sender).is_ok()) {
             Some(nick) => nicknames::address(request.room, nick)?,
             None => request.room.address.clone(),
@@ -37,12 +37,12 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
     Ok(())
 }
 
-/// Checks that the account could enter and speak. Membership stands in for the password.
+/// Checks that the account would be allowed to join and speak. Membership substitutes for the password.
 fn check_rights(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     admission::check(request)?;
     let (room, affiliation) = (&request.room, request.privileges().affiliation);
     if room.config.required_password().is_some() && affiliation < Affiliation::Member {
-        let text = "the room has a password; make the sender a member";
+        let text = "the room is password-protected; make the sender a member";
         return Err(StanzaError::with_text(Condition::NotAuthorized, text));
     }
     let present = room.occupants.of_user(request.sender).into_iter();

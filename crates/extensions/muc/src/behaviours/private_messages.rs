@@ -11,23 +11,24 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Sends the sender's message to all sessions of the occupant with this nickname.
+/// Forwards the sender's message to every session of the occupant named `nick`.
 pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), StanzaError> {
     let sender = request.occupant()?;
     let recipient = request.room.occupants.named(nick).cloned();
     let recipient = recipient
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
+        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
     let may_visitor = request.room.config.visitors_may_write_to.includes(recipient.role);
     if !request.may(Right::WritePrivately) || (sender.role == Role::Visitor && !may_visitor) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "you may not send this occupant private messages",
+            "you may not send private messages to this occupant",
         ));
     }
-    // The sender does not learn of it.
+    // Drop the message silently so that the sender cannot detect the block.
     if request.facts.is_blocked {
         return Ok(());
     }
+
     let mut message = Stanza {
         to: None,
         from: Some(sender.address.clone()),
@@ -39,19 +40,21 @@ pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), Stan
     Ok(())
 }
 
-/// Tells the occupant with this nickname that the sender's policy for strangers or quota has refused a private message.
-/// The room writes the error itself: a client could forge one to get a text through.
+/// Notifies the occupant named `nick` that a private message was rejected by its recipient's stranger policy or quota.
+///
+/// The room builds a new error instead of forwarding the original, which a client could forge to smuggle text through.
 pub(super) fn return_refusal(request: &mut RoomRequest<'_>, nick: &str) {
     let occupants = &request.room.occupants;
     let (Some(refuser), Some(writer)) = (occupants.of(request.sender).cloned(), occupants.named(nick).cloned()) else {
         return;
     };
     let privileges = request.room.privileges(&writer.shown().jid);
-    // The message is refused once for each session. One error is enough.
+    // Each of the recipient's sessions bounces the message, but one error is enough.
     if refuser.shown().jid != *request.sender || !privileges.may(Right::WritePrivately, &request.room.config) {
         return;
     }
-    let text = "this occupant takes private messages only from those to whom they have written first";
+
+    let text = "this occupant only accepts private messages from users they have messaged first";
     let error = match StanzaError::of(request.stanza).is_some_and(|error| router::is_over_quota(&error)) {
         true => router::over_quota(),
         false => StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Cancel),

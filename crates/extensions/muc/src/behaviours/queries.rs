@@ -1,7 +1,7 @@
-//! Requests (IQ) from one occupant to the client of another (XEP-0045 §6.6, §17.4), and XEP-0410: MUC Self-Ping.
+//! IQs between occupants (XEP-0045 §6.6, §17.4) and MUC Self-Ping (XEP-0410).
 //!
-//! The room changes the id of a forwarded request, so that the answer names the session that asked. Nothing has to be
-//! remembered, and neither side learns an address.
+//! The room prefixes the ID of each forwarded request with a tag that identifies the requesting session. This lets it
+//! route the response without keeping any state or revealing either side's real JID.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::{
     room_request::{Answer, RoomRequest},
 };
 
-/// Bytes of the tag before the original id. It is written in hexadecimal.
+/// Length of the tag before hex encoding.
 const TAG_BYTES: usize = 8;
 
-/// Forwards a request to a client of the occupant with this nickname.
+/// Forwards an IQ request to the occupant named `nick`.
 pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, StanzaError> {
     let is_disco = request
         .stanza
@@ -33,19 +33,21 @@ pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, S
     if asker.nick.as_str() == nick && request.stanza.has("ping", ns::PING) {
         return Ok(Answer::Done);
     }
+
     let target = request.room.occupants.named(nick).cloned();
     let target = target
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
+        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
     if target.nick != asker.nick && !request.may(Right::QueryOccupants) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "requests to other occupants are not allowed in this room",
         ));
     }
+
     let id = request.stanza.id.as_deref().unwrap_or_default();
-    // With its tag, no parser would take a longer one: neither that of another node, nor that of another server.
+    // Leave space for the tag, or the parser on a peer or remote server would reject the ID.
     if id.len() > ID_BYTES - 2 * TAG_BYTES {
-        return Err(StanzaError::with_text(Condition::PolicyViolation, "the id is too long"));
+        return Err(StanzaError::with_text(Condition::PolicyViolation, "the ID is too long"));
     }
     let tag = tag(request, request.sender, &target, id);
     let to = match is_for_account(request.stanza) {
@@ -62,14 +64,14 @@ pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, S
     Ok(Answer::Forwarded)
 }
 
-/// Whether the server answers for the user, and not the client: vCards, and nodes with avatars and keys (XEP-0163).
+/// Returns whether the request is handled by the user's server rather than a client, as is the case for vCards and for
+/// PEP nodes such as avatars and keys (XEP-0163).
 fn is_for_account(request: &Stanza) -> bool {
     let is_node = request.kind == Kind::Iq(IqType::Get) && request.has("pubsub", ns::PUBSUB);
     is_node || request.has("vCard", ns::VCARD)
 }
 
-/// Sends the answer of a client to the session that asked. The session belongs to the occupant with this nickname. An
-/// answer without a request is dropped.
+/// Routes an IQ response to the requesting session of the occupant named `nick`. Unsolicited responses are dropped.
 pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
     let Some(asker) = request.room.occupants.named(nick).cloned() else {
         return;
@@ -82,6 +84,7 @@ pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
     else {
         return;
     };
+
     let targets = match request.room.occupants.of(request.sender) {
         Some(target) => vec![Arc::clone(target)],
         None => request.room.occupants.of_user(request.sender),
@@ -103,10 +106,11 @@ pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
     }
 }
 
-/// Removes the occupant's real address from an answer. `is_of_account`: the server has answered, and not the client.
+/// Redacts the target's real JID from a response. The flag is set if the target's server responded rather than a
+/// client.
 ///
-/// Answers repeat parts of their requests. If those were compared with the address, the asker could test guesses. So
-/// only stored data is compared; other fields that may have the address are replaced whatever they say.
+/// Responses echo parts of the request, and matching those against the JID would let the requester test guesses. Only
+/// stored data is therefore matched; other fields that may contain the JID are replaced unconditionally.
 fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
     if let Some(error) = StanzaError::of(answer) {
         let plain = StanzaError {
@@ -135,7 +139,6 @@ fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
     }
 }
 
-/// The children of an element that have this name.
 fn named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'a mut Element> {
     element.nodes.iter_mut().filter_map(move |node| match node {
         Node::Element(child) if child.name == name => Some(child),
@@ -143,7 +146,7 @@ fn named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'
     })
 }
 
-/// Replaces each text that contains the occupant's real address by the address in the room.
+/// Recursively replaces every attribute value and text node that contains the target's real JID with its occupant JID.
 fn hide_in(element: &mut Element, target: &Occupant) {
     let shown = target.address.as_str();
     let is_real = |text: &str| text.to_lowercase().contains(target.user.as_str());
@@ -161,7 +164,7 @@ fn hide_in(element: &mut Element, target: &Occupant) {
     }
 }
 
-/// Proves that a session has sent a request with this id to an occupant. Only the server can create this proof.
+/// Computes an HMAC proving that a session sent a request with this `id` to `target`. Only the server has the key.
 fn tag(request: &RoomRequest<'_>, asker: &Jid, target: &Occupant, id: &str) -> String {
     let parts = [
         asker.as_str().as_bytes(),

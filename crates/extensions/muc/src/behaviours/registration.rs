@@ -1,5 +1,6 @@
-//! Registering with a room: membership and a reserved nickname (XEP-0045 §7.10, §9.9). A member can also
-//! ask for the messages of the room while absent; `absent` sends them.
+//! Registering with a room to become a member and reserve a nickname (XEP-0045 §7.10, §9.9).
+//!
+//! The same form lets members opt in to receiving messages while absent; see the `absent` module.
 
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError, ns,
@@ -18,12 +19,12 @@ use crate::{
     room_request::{Answer, RoomRequest},
 };
 
-/// Field with an administrator's decision.
+/// Form field that carries the admin's decision.
 const ALLOW: &str = "muc#register_allow";
-/// Field with the address of whoever wants to register. The XEP has none.
+/// Form field that carries the applicant's JID. The XEP does not define one.
 const ADDRESS: &str = "muc#jid";
 
-/// Answers with the form, and with the nickname that the sender has already.
+/// Responds with the registration form, prefilled with the sender's reserved nickname.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
     check(request)?;
     let (query, affiliations) = (Element::new("query", ns::REGISTER), &request.room.affiliations);
@@ -31,13 +32,13 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
     let nick = affiliations.nick_of(request.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();
     let mut form = Form::of_type(FormKind::Form, REGISTER_FORM)
-        .title("Registration with the room")
-        .instruction("Choose the nickname that only you will have in this room.")
+        .title("Room registration")
+        .instruction("Choose a nickname to reserve in this room.")
         .field(nickname.values_from(nick));
-    // COMPAT(Siskin, 7): it submits any form with this field when it enters. For others than members, that would be a
-    // request to the administrators.
+    // COMPAT(Siskin, 7): on join, it submits any form that has this field. For a non-member, that would send a
+    // membership request to the admins.
     if request.may(Right::ReadWhileAbsent) {
-        let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Get messages while not in the room");
+        let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Receive messages while not in the room");
         form = form.field(offline.value(if affiliations.gets_messages(request.sender) {
             "1"
         } else {
@@ -62,27 +63,30 @@ fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     ))
 }
 
-/// Reserves a nickname for a member. About anybody else an administrator decides: membership outlasts the defences that
-/// an owner may need later, such as a room only for members.
+/// Reserves a nickname for a member, or asks the admins to approve a non-member.
+///
+/// Approval is required because membership bypasses defenses that an owner may need later, such as making the room
+/// members-only.
 pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     check(request)?;
     let nick = form.get(NICKNAME).unwrap_or_default();
     let nick = Nickname::parse(nick, &request.room.address)
-        .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is needed"))?;
+        .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is required"))?;
     let is_member = request.privileges().affiliation >= Affiliation::Member;
-    // A conflict would tell others who is in the room.
+    // A conflict would reveal to an outsider who is in the room.
     if is_member || request.may(Right::ListOccupants) {
         nicknames::check_free(request.room, &nick, request.sender)?;
     }
     let gets_messages = form.get_bool(REGISTER_OFFLINE);
     if gets_messages == Some(true) && !request.may(Right::ReadWhileAbsent) {
-        let text = "only members get messages while they are absent, and in a room with a password only owners";
+        let text = "only members may receive messages while absent (only owners, if the room has a password)";
         return Err(StanzaError::with_text(Condition::NotAllowed, text));
     }
     if !is_member {
         return ask_administrators(request, &nick);
     }
-    // The affiliation stays, so that one by a group still ends with the group.
+
+    // Leave the direct affiliation unchanged, so that an inherited one still ends with the group membership.
     let entry = Affiliated {
         nick: Some(nick),
         gets_messages: gets_messages.unwrap_or(request.room.affiliations.gets_messages(request.sender)),
@@ -96,8 +100,10 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
     membership::set(request, request.sender, entry, &Cause::default())
 }
 
-/// Takes the sender's nickname and membership back. Owners and administrators stay what they are. So does
-/// a member who gets messages while absent: for that one, the first request ends only them.
+/// Cancels the sender's nickname reservation and membership.
+///
+/// Owners and admins keep their affiliation. A member who receives messages while absent is opted out by the first
+/// request but remains a member.
 pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     if request.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
@@ -106,7 +112,7 @@ pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaErro
         return Ok(());
     };
     let affiliation = match own.affiliation {
-        // COMPAT(Siskin, 7): this is how it switches notifications off. That must not lock its user out of a private
+        // COMPAT(Siskin, 7): it unregisters to disable notifications, which must not lock the user out of a private
         // room.
         Affiliation::Member if !own.gets_messages => Affiliation::None,
         other => other,
@@ -118,14 +124,14 @@ pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaErro
     membership::set(request, request.sender, entry, &Cause::default())
 }
 
-/// §9.9: asks the administrators in the room.
+/// Sends an approval form to the admins who are currently in the room (§9.9).
 fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
     let form = Form::of_type(FormKind::Form, REGISTER_FORM)
-        .title("Request to register")
-        .instruction("Somebody would like to become a member of this room.")
+        .title("Registration request")
+        .instruction("A user would like to become a member of this room.")
         .field(
             Field::new(ADDRESS, FieldKind::JidSingle)
-                .label("Address")
+                .label("Chat address")
                 .value(request.sender.bare_str()),
         )
         .field(
@@ -135,9 +141,10 @@ fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<
         )
         .field(
             Field::new(ALLOW, FieldKind::Boolean)
-                .label("Allow this person to register?")
+                .label("Allow this user to register?")
                 .value("0"),
         );
+
     let is_admin = |role: Role, affiliation: Affiliation| role == Role::Moderator && affiliation >= Affiliation::Admin;
     let admins = request.room.occupants.iter();
     let admins = admins.filter(|other| is_admin(other.role, request.room.affiliations.of(&other.user)));
@@ -145,7 +152,7 @@ fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<
     if to.is_empty() {
         return Err(StanzaError::with_text(
             Condition::RecipientUnavailable,
-            "an administrator of the room has to decide, and none is there; try again later",
+            "no room administrator is present to approve your request; try again later",
         ));
     }
     let stanza = Stanza::message(MessageType::Normal)
@@ -155,14 +162,14 @@ fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<
     Ok(())
 }
 
-/// An administrator answers such a request.
+/// Applies an admin's decision on a registration request.
 pub(super) fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let user: Jid = match form.get(ADDRESS).map(str::parse::<Jid>) {
         Some(Ok(user)) => user.to_bare(),
         _ => {
             return Err(StanzaError::with_text(
                 Condition::BadRequest,
-                "the address is missing or invalid",
+                "the chat address is missing or invalid",
             ));
         }
     };
@@ -171,6 +178,7 @@ pub(super) fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), S
     if form.get_bool(ALLOW) != Some(true) || before != Affiliation::None {
         return Ok(());
     }
+
     let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &request.room.address)?;
     nicknames::check_free(request.room, &nick, &user)?;
     let entry = Affiliated {

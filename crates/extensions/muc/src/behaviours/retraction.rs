@@ -1,8 +1,8 @@
-//! XEP-0424: Message Retraction, and XEP-0425: Moderated Message Retraction. The archive keeps a note in place of the
-//! message.
+//! Message Retraction (XEP-0424) and Moderated Message Retraction (XEP-0425). A retracted message is replaced by a
+//! tombstone in the archive.
 //!
-//! Both have an old form, which wraps its elements in `<apply-to/>` (XEP-0422). Many clients know only one form. So the
-//! room takes either, and sends both.
+//! Both protocols have a legacy format that wraps the payload in `<apply-to/>` (XEP-0422). Many clients support only
+//! one format, so the room accepts either and sends both.
 
 use std::sync::Arc;
 
@@ -17,34 +17,36 @@ use crate::{
     administration::is_service, logged::Logged, notification::occupant_id, rights::Right, room_request::RoomRequest,
 };
 
-/// Text for clients that know neither form (XEP-0428).
+/// Fallback body (XEP-0428) for clients that support neither format.
 const FALLBACK: &str = "A moderator has retracted a message, but your app cannot hide it.";
 
-/// The sender takes back an own message. Everybody gets the message that says so.
+/// Retracts one of the sender's own messages and broadcasts the retraction.
 pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), StanzaError> {
     let by_stanza_id = id.parse().ok().and_then(|id| find(request, id));
     let Some(message) = by_stanza_id.or_else(|| find_own(request, id)) else {
-        // Clients may still have a message that the room has not kept.
+        // Broadcast anyway: clients may still have a message that the room did not store.
         let unknown = retraction::find(request.stanza).cloned();
         return messages::speak(request, unknown.as_slice());
     };
     if message.sender.bare_str() != request.sender.bare_str() {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "you can only take back your own messages",
+            "you can only retract your own messages",
         ));
     }
+
     let notes = [
         retracted(request).maybe_attr("id", request.stanza.id.as_deref()),
         retraction::old_note(&message.stanza, request.facts.clock.time_of(request.now)),
     ];
     replace(request, &message, &notes);
+
     let old = request
         .stanza
         .find("apply-to", ns::FASTEN)
         .and_then(|old| old.attr("id"));
     let stanza_id = message.id.to_string();
-    // An origin ID that looks like a stanza ID could name the message of somebody else.
+    // An origin ID that looks like a stanza ID could refer to another user's message.
     let origin_id = retraction::origin_id(&message.stanza).filter(|id| id.parse::<LogId>().is_err());
     let old_id = old.filter(|old| *old == stanza_id).or(origin_id);
     let forms = [
@@ -54,7 +56,7 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     messages::speak(request, &forms.each_ref().map(Child::from_element))
 }
 
-/// A moderator retracts a message of anybody, or an administrator of the server does.
+/// Retracts any user's message on behalf of a moderator or server administrator.
 pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<&str>) -> Result<(), StanzaError> {
     let moderator = moderator(request)?;
     let message = find(request, id).ok_or(Condition::ItemNotFound)?;
@@ -74,6 +76,7 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
         )),
     ];
     replace(request, &message, &notes);
+
     let id = id.to_string();
     let announcement = Stanza::message(MessageType::Groupchat)
         .from(request.room.address.clone())
@@ -93,7 +96,8 @@ fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<Logged>> {
         .cloned()
 }
 
-/// The last message in memory to which the sender has given this ID. Older clients name their messages by it.
+/// Finds the sender's latest cached message with this client-assigned ID, which older clients use instead of the stanza
+/// ID.
 fn find_own(request: &RoomRequest<'_>, id: &str) -> Option<Arc<Logged>> {
     let has_id =
         |stanza: &Stanza| stanza.id.as_deref() == Some(id) || retraction::origin_id(stanza).as_deref() == Some(id);
@@ -107,12 +111,13 @@ fn apply_to(id: &str) -> Element {
     Element::new("apply-to", ns::FASTEN).attr("id", id)
 }
 
-/// Note that a message was retracted now.
+/// Builds a tombstone stamped with the time of the request.
 fn retracted(request: &RoomRequest<'_>) -> Element {
     Element::new("retracted", ns::RETRACT).attr("stamp", datetime::format(request.facts.clock.time_of(request.now)))
 }
 
-/// Element that names the moderator. An administrator of the server is in no room, so the room itself is named.
+/// Checks that the sender may moderate and builds the `<moderated/>` element. A server administrator is not an
+/// occupant, so the action is attributed to the room.
 fn moderator(request: &RoomRequest<'_>) -> Result<Element, StanzaError> {
     let moderated = Element::new("moderated", ns::MODERATE);
     if is_service(request.sender, &request.room.address) {
@@ -121,7 +126,7 @@ fn moderator(request: &RoomRequest<'_>) -> Result<Element, StanzaError> {
     if !request.may(Right::ModerateMessages) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
-            "only moderators may retract the messages of others",
+            "only moderators may retract other users' messages",
         ));
     }
     let moderator = request.occupant()?;
@@ -130,7 +135,7 @@ fn moderator(request: &RoomRequest<'_>) -> Result<Element, StanzaError> {
         .child(occupant_id(&moderator.id)))
 }
 
-/// Replaces the content of a message in memory and in the log. The id of its sender stays.
+/// Replaces a message's content with tombstones in both the cache and the log, keeping the sender's occupant ID.
 fn replace(request: &mut RoomRequest<'_>, message: &Logged, notes: &[Element]) {
     let mut stanza = message.stanza.clone();
     stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));

@@ -1,4 +1,4 @@
-//! Changes of roles: kicks, voice, and the moderators of the moment (XEP-0045 §8.2–§8.4, §9.6, §9.7).
+//! Role changes: kicking, and granting or revoking voice and moderator status (XEP-0045 §8.2–§8.4, §9.6, §9.7).
 
 use protocol::{Condition, StanzaError, xep::muc::Role};
 
@@ -9,7 +9,7 @@ use crate::{
     room_request::RoomRequest,
 };
 
-/// Gives an occupant another role; `None` is a kick.
+/// Changes an occupant's role. `Role::None` kicks the occupant.
 pub(super) fn change(
     request: &mut RoomRequest<'_>,
     nick: &str,
@@ -18,7 +18,7 @@ pub(super) fn change(
 ) -> Result<(), StanzaError> {
     let target = request.room.occupants.named(nick).cloned();
     let target = target
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
+        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
     check_role_change(request.privileges(), request.room.privileges_of(&target), role)?;
     if role == Role::None && target.sessions.iter().any(|session| session.jid == *request.sender) {
         return Err(StanzaError::with_text(
@@ -26,6 +26,7 @@ pub(super) fn change(
             "you cannot kick yourself",
         ));
     }
+
     let cause = Cause {
         reason: reason.map(str::to_owned),
         actor: request.actor(),

@@ -1,4 +1,4 @@
-//! XEP-0500: MUC Slow Mode. A pause between two messages of one user.
+//! MUC Slow Mode (XEP-0500), which enforces a minimum interval between a user's messages.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -8,12 +8,12 @@ use protocol::{Condition, ErrorType, Jid, StanzaError, ns};
 
 use crate::{rights::Right, room_request::RoomRequest};
 
-/// Times of the last requests of users, as long as these users must wait.
+/// Time of the last accepted request for each user who is still in a cooldown, keyed by bare JID.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pauses(BTreeMap<Jid, Timestamp>);
 
 impl Pauses {
-    /// Notes a request of a user, unless the last one was less than `pause_secs` ago. Returns false in that case.
+    /// Starts a cooldown for `user`. Returns `false` if the previous one has not expired yet.
     pub(crate) fn begin(&mut self, user: &Jid, now: Timestamp, pause_secs: u32) -> bool {
         let over = now - Duration::from_secs(u64::from(pause_secs));
         self.0.retain(|_, last| *last > over);
@@ -60,7 +60,7 @@ mod tests {
         }
         assert!(
             pauses.begin(&alice, Timestamp::constant(119, 0), 0),
-            "without a pause everybody may speak"
+            "a zero cooldown should never block"
         );
     }
 }

@@ -1,14 +1,14 @@
-//! The subject of a room (XEP-0045 §7.2.15, §8.1).
+//! The room subject (XEP-0045 §7.2.15, §8.1).
 
 use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::stanza_id};
 
 use super::messages;
 use crate::{rights::Right, room_request::RoomRequest};
 
-/// Maximum size of the message that sets a subject, in bytes. The room keeps it in memory.
+/// Maximum size of a subject change message, which the room keeps in memory.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
-/// Changes the subject. Everybody gets the message that does it.
+/// Changes the subject by broadcasting the sender's message.
 pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
     if !request.may(Right::ChangeSubject) {
@@ -18,23 +18,23 @@ pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
         ));
     }
     if request.stanza.size() > MESSAGE_BYTES_MAX {
-        let text = format!("a subject may have at most {} KiB", MESSAGE_BYTES_MAX / 1024);
+        let text = format!("the subject must not exceed {} KiB", MESSAGE_BYTES_MAX / 1024);
         return Err(StanzaError::with_text(Condition::NotAcceptable, text));
     }
     messages::send_to_all(request, &occupant, &[]);
     Ok(())
 }
 
-/// Changes the subject for an administrator of the server, who is in no room.
+/// Sets the subject on behalf of a server administrator, who is not an occupant.
 pub(super) fn set(request: &mut RoomRequest<'_>, text: &str) {
     let message = Stanza::message(MessageType::Groupchat).from(request.room.address.clone());
     messages::publish(request, message.child(&Element::new("subject", ns::CLIENT).text(text)));
 }
 
-/// Sends the subject to the sender, who has just entered. A room without one sends an empty subject.
+/// Sends the subject to an occupant who has just joined, or an empty `<subject/>` if none is set.
 pub(super) fn send(request: &mut RoomRequest<'_>) {
     let message = match &request.room.subject {
-        // Without its IDs: a client would drop it as a repetition, or take it for the end of the archive.
+        // Strip the IDs, or clients would drop the message as a duplicate or mistake it for the end of the archive.
         Some(subject) => {
             let mut message = subject.old(&request.room.address, &request.facts.clock);
             stanza_id::strip(&mut message, &request.room.address);

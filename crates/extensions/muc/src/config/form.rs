@@ -1,4 +1,4 @@
-//! Conversion of a configuration from and to a form (XEP-0004).
+//! Converts a room configuration to and from a data form (XEP-0004).
 
 use std::collections::BTreeSet;
 
@@ -22,37 +22,38 @@ use super::{
 
 /// XEP-0122: Data Forms Validation.
 const VALIDATE: &str = "http://jabber.org/protocol/xdata-validate";
-/// Numbers of occupants that the form suggests.
+/// Occupant limits offered as options in the form.
 const SUGGESTED_LIMITS: [u32; 6] = [10, 20, 50, 100, 200, 500];
-/// Value of a limit that is not set.
+/// Form value meaning unlimited.
 const NO_LIMIT: &str = "none";
 const PASSWORD: &str = "muc#roomconfig_roomsecret";
 const ASKS_FOR_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
 const ARCHIVE: &str = "muc#roomconfig_enablearchiving";
 /// ejabberd's name for [`ARCHIVE`]. It is accepted in submitted forms, but not offered.
 const ARCHIVE_ALIAS: &str = "mam";
-/// Field of ejabberd for a protection that this server does not have.
+/// ejabberd's field for CAPTCHA protection, which Hearth does not support.
 const CAPTCHA: &str = "captcha_protected";
 
 impl Config {
-    /// Whether there is a setting with this name in forms.
+    /// Returns whether `var` names a known setting.
     pub(crate) fn has_setting(var: &str) -> bool {
         var == ARCHIVE_ALIAS || SETTINGS.iter().any(|setting| setting.var == var)
     }
 
-    /// Form for an owner, with the current values.
+    /// Builds the configuration form, filled in with the current values.
     pub(crate) fn form(&self) -> Form {
         let mut config = self.clone();
-        let mut form = Form::of_type(FormKind::Form, CONFIG_FORM).title("Configuration of the room");
+        let mut form = Form::of_type(FormKind::Form, CONFIG_FORM).title("Room configuration");
         form.fields
             .extend(SETTINGS.iter().map(|setting| setting.field(&mut config)));
         form
     }
 
-    /// Changes the settings that the form has; the others stay. A password alone protects the room.
+    /// Returns a copy with the submitted fields applied and all other settings unchanged. Submitting a password without
+    /// the protection flag enables protection.
     ///
     /// # Errors
-    /// `not-acceptable` if a value is invalid, or a protection would be left out. Nothing is changed then.
+    /// Returns `not-acceptable` if a value is invalid or a requested protection would have no effect.
     pub(crate) fn changed_by(&self, form: &Form) -> Result<Self, StanzaError> {
         let mut config = self.clone();
         for setting in SETTINGS {
@@ -60,6 +61,7 @@ impl Config {
                 setting.set(&mut config, &field.values)?;
             }
         }
+
         if form.find(PASSWORD).is_some() && form.find(ASKS_FOR_PASSWORD).is_none() {
             config.is_password_protected |= !config.password.is_empty();
         }
@@ -69,28 +71,28 @@ impl Config {
         }
         if form.get_bool(CAPTCHA) == Some(true) {
             return Err(refused(
-                "this server has no CAPTCHA; make the room moderated or only for members",
+                "CAPTCHA is not supported; make the room moderated or members-only instead",
             ));
         }
         match (config.is_password_protected, config.password.is_empty()) {
-            (true, true) => Err(refused("a room that asks for a password needs one")),
+            (true, true) => Err(refused("a password-protected room must have a password")),
             (false, false) if config.password != self.password => Err(refused(
-                "the new password would protect nothing; turn \"Ask for a password\" on, or leave the password empty",
+                "the new password would have no effect; enable \"Require a password\" or leave the password empty",
             )),
             _ => Ok(config),
         }
     }
 
-    /// Sets a password that everybody needs, unless it is empty.
+    /// Returns a copy that requires `password` to join. An empty password does not enable protection.
     ///
     /// # Errors
-    /// `not-acceptable` if it is too long.
+    /// Returns `not-acceptable` if the password is too long.
     pub(crate) fn with_password(&self, password: &str) -> Result<Self, StanzaError> {
         let field = Field::new(PASSWORD, FieldKind::TextPrivate).value(password);
         self.changed_by(&Form::new(FormKind::Submit).field(field))
     }
 
-    /// The settings as XML, for the database. Hats have rows of their own.
+    /// Serializes the settings as XML for the database. Hats are stored separately.
     pub(crate) fn to_stored(&self) -> Vec<u8> {
         let mut config = self.clone();
         let mut form = Form::new(FormKind::Submit);
@@ -102,7 +104,7 @@ impl Config {
         form.to_element().to_xml().into_bytes()
     }
 
-    /// Reads the output of [`Config::to_stored`]. Settings that are missing or no longer valid get their defaults.
+    /// Parses the output of [`Config::to_stored`]. Missing or invalid settings fall back to their defaults.
     pub(crate) fn from_stored(xml: &[u8]) -> Self {
         let mut config = Self::default();
         let form = tree::parse(xml, ns::CLIENT).ok().as_ref().and_then(Form::parse);
@@ -111,7 +113,7 @@ impl Config {
             if let Some(field) = values
                 && let Err(error) = setting.set(&mut config, &field.values)
             {
-                tracing::warn!(target: "muc", setting = setting.var, ?error, "a stored setting of a room is invalid");
+                tracing::warn!(target: "muc", setting = setting.var, ?error, "invalid stored room setting");
             }
         }
         config
@@ -170,7 +172,7 @@ impl Setting {
 
     fn set(&self, config: &mut Config, values: &[String]) -> Result<(), StanzaError> {
         let value = values.first().map_or("", String::as_str).trim();
-        let wrong = || refused(&format!("the value for \"{}\" is not valid", self.label));
+        let wrong = || refused(&format!("invalid value for \"{}\"", self.label));
         match (self.slot)(config) {
             Slot::Flag(flag) => {
                 *flag = match value {
@@ -201,7 +203,7 @@ impl Setting {
     }
 }
 
-/// A role in a form. Some clients write the plural, as Openfire does.
+/// Parses a role from a form value. Accepts the plural, which Openfire and some clients use.
 fn parse_role(text: &str) -> Option<Role> {
     Role::parse(text.trim().trim_end_matches('s')).filter(|role| *role != Role::None)
 }
@@ -210,7 +212,7 @@ fn refused(text: &str) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text.to_owned())
 }
 
-/// Adds the range of slow mode, which XEP-0500 §5.1 demands, to the XML of the form.
+/// Adds the range validation that XEP-0500 §5.1 requires to the form's slow mode field.
 pub(crate) fn add_validation(form: &mut Element) {
     let fields = form.nodes.iter_mut().filter_map(|node| match node {
         Node::Element(field) => Some(field),
@@ -229,7 +231,7 @@ mod tests {
     use super::*;
     use crate::config::Audience;
 
-    /// Every setting with a value that is not its default.
+    /// Returns a configuration in which every setting differs from its default.
     fn unusual() -> Config {
         let submitted = SETTINGS.iter().fold(Form::new(FormKind::Submit), |form, setting| {
             let mut config = Config::default();

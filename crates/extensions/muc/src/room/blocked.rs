@@ -1,5 +1,5 @@
-//! Users on the block list of the server. The router stops their stanzas; the room removes them, and what they have
-//! left.
+//! Enforces the server's blocklist in a room. The router stops blocked users' stanzas, while the room removes those
+//! users along with their memberships and recent messages.
 
 use std::time::Duration;
 
@@ -13,20 +13,21 @@ use crate::{
     room_request::{Facts, RoomRequest},
 };
 
-/// Age of the oldest message that is retracted. A block may also hit users who wrote in good faith.
+/// Maximum age of messages to retract. Limited because a block can also hit users who wrote in good faith.
 const RETRACTED_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 impl Room {
-    /// Kicks blocked occupants, deletes the memberships that no administrator gave them, and retracts their recent
-    /// messages that are in memory. Returns the number of occupants. During a takeover it does nothing: its end calls
-    /// this.
+    /// Kicks blocked occupants, revokes their memberships unless granted by an admin, and retracts their recent cached
+    /// messages. Returns the number of occupants removed.
+    ///
+    /// Does nothing during a takeover, which calls this method when it completes.
     pub(super) async fn remove_blocked(&mut self) -> u64 {
         if self.takeover.is_some() || self.number.is_none() {
             return 0;
         }
         let before = self.state.occupants.len();
         if let Err(error) = self.try_remove_blocked().await {
-            tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not remove blocked people");
+            tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to remove blocked users");
         }
         (before - self.state.occupants.len()) as u64
     }
@@ -42,6 +43,7 @@ impl Room {
             })
             .await?;
         }
+
         let since = cx.storage().log().next_id().timestamp() - RETRACTED_AGE_MAX;
         let is_spam = |message: &Logged| {
             message.id.timestamp() >= since
@@ -50,7 +52,7 @@ impl Room {
         };
         let messages = self.state.messages.iter().filter(|message| is_spam(message));
         let messages: Vec<LogId> = messages.map(|message| message.id).collect();
-        // The oldest come first: each announcement pushes one message out of the memory.
+        // Retract the oldest first, because each retraction notice pushes one message out of the cache.
         for message in messages {
             self.request_as_service(|request| moderate(request, message, None))
                 .await?;
@@ -58,6 +60,7 @@ impl Room {
         Ok(())
     }
 
+    /// Applies and commits `change` with the MUC service's privileges.
     async fn request_as_service(
         &mut self,
         change: impl FnOnce(&mut RoomRequest<'_>) -> Result<(), StanzaError>,

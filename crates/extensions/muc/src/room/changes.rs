@@ -1,4 +1,4 @@
-//! Effects of requests: stored first, then sent to the nodes.
+//! Commits the effects of a request: they are persisted first and only then sent to the nodes.
 
 use protocol::{Children, Condition, Jid, PresenceType, Stanza, StanzaError};
 use storage::{LogId, RoomNumber, StorageError};
@@ -21,8 +21,9 @@ use crate::{
 };
 
 impl Room {
-    /// Stores a change, makes its state the current one, and tells everybody. `request` is the request that caused it,
-    /// with its node.
+    /// Persists a change, makes `after` the current state, and sends the notifications.
+    ///
+    /// `request` is the node and number of the request to ack, if any.
     pub(super) async fn commit(
         &mut self,
         after: RoomState,
@@ -38,6 +39,7 @@ impl Room {
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
             archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
         }
+
         let before = std::mem::replace(&mut self.state, after);
         if output.destroyed.is_some() {
             self.number = None;
@@ -54,23 +56,23 @@ impl Room {
         Ok(())
     }
 
-    /// The error for the sender of a change that could not be stored.
+    /// Maps a storage failure to the stanza error returned to the sender.
     pub(super) fn not_stored(&self, error: StorageError) -> StanzaError {
         match error {
             StorageError::Full | StorageError::Closed => StanzaError::with_text(
                 Condition::ResourceConstraint,
-                "the server's database is too slow at the moment; try again later",
+                "the server's database is overloaded; try again later",
             ),
-            error => self.cx.unavailable("storing a change of a room", &error),
+            error => self.cx.unavailable("storing a room change", &error),
         }
     }
 
-    /// Answers a request with an error.
+    /// Bounces a request with `error` and acks it.
     pub(super) fn refuse(&mut self, stanza: &Stanza, error: &StanzaError, request: (u64, i64)) {
         self.answer(self.refusal(stanza, error), request);
     }
 
-    /// Traces that a stanza is refused, and returns the error for its sender.
+    /// Records a rejection in the delivery trace and builds the bounce for the sender.
     pub(super) fn refusal(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
         self.cx.tracer().trace_refusal(stanza, error);
         let answer = stanza.bounce(error).zip(stanza.from.clone());
@@ -78,29 +80,31 @@ impl Room {
         notifications.into_iter().collect()
     }
 
-    /// Deletes the messages of the destroyed room. There may be millions, so nobody waits for it.
+    /// Deletes a destroyed room's messages in the background, since there may be millions.
     fn clear(&mut self, number: RoomNumber) {
         let (storage, visits_written) = (self.cx.storage().clone(), self.visits.end(&self.cx, number));
         self.cx.spawn(async move {
-            // Visits can be written only while the room has its row.
+            // Pending visits must be written while the room's row still exists.
             visits_written.await;
             if let Err(error) = storage.rooms().clear(number).await {
                 tracing::warn!(
                     target: "muc", %error,
-                    "could not delete the messages of a destroyed room; they are deleted later"
+                    "failed to delete messages of destroyed room; they will be cleaned up later"
                 );
             }
         });
     }
 
-    /// Answers a request that has changed nothing.
+    /// Responds to and acks a request that did not change the room.
     pub(super) fn answer(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
         let (before, room_request) = (self.state.clone(), self.cx.storage().log().next_id());
         self.publish(&before, room_request, notifications, &[], &[request]);
     }
 
-    /// Sends the effects of a change to the nodes. `new_messages` are those that everybody gets, `done` the requests that
-    /// caused the change, with their nodes.
+    /// Sends the effects of a change to the nodes.
+    ///
+    /// `new_messages` identifies the messages being broadcast, and `done` holds the node and number of each request to
+    /// ack.
     pub(super) fn publish(
         &mut self,
         before: &RoomState,
@@ -112,13 +116,14 @@ impl Room {
         for message in new_messages {
             note(&mut self.messages, *message);
         }
-        // Those of a destroyed room were written with its end.
+        // A destroyed room's leave events were already written when it was destroyed.
         if self.number.is_some() {
             let visits = room_events::visits(&self.cx, before, &self.state);
             visits
                 .into_iter()
                 .for_each(|event| self.cx.storage().log().publish(Some(event)));
         }
+
         let fan_out = FanOut {
             before,
             after: &self.state,
@@ -140,7 +145,8 @@ impl Room {
         }
     }
 
-    /// Sends updates to a node. If it is too far behind, it has to report before it gets more.
+    /// Sends updates to a node. A node that cannot keep up is marked as lagging and must report before it receives
+    /// more.
     pub(super) fn send_updates(&mut self, node: u64, mut updates: Vec<Update>) {
         if self.has_lost_claim {
             return;
@@ -152,10 +158,11 @@ impl Room {
         for update in &mut updates {
             update.knowledge.room = self.number.map(RoomNumber::get);
         }
+
         let was_behind = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();
         if was_behind || !updates.all(|update| self.send(node, Content::Update(update))) {
-            // The node sends everything again that it has got no answer to.
+            // The node resends all unacked requests after it reports.
             self.last_requests.remove(&node);
             self.up_to_date_nodes.remove(&node);
             if !was_behind {
@@ -166,7 +173,7 @@ impl Room {
         }
     }
 
-    /// Sends something to the relay of a node.
+    /// Sends `content` to the relay on `node`, which may be this node. Returns `false` if it could not be sent.
     pub(super) fn send(&self, node: u64, content: Content) -> bool {
         let address = &self.state.address;
         if node != self.cx.node() {
@@ -176,7 +183,7 @@ impl Room {
         self.shared.relays.notify(&self.cx, address, event)
     }
 
-    /// Tells a node that a request is done which had no effect.
+    /// Acks a request that had no effect.
     pub(super) fn send_done(&mut self, node: u64, number: i64) {
         let done = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
         let update = Update {
@@ -187,8 +194,9 @@ impl Room {
         self.send_updates(node, vec![update]);
     }
 
-    /// A stanza did not reach a client. If that has really gone, it leaves the room (XEP-0045 §18.1.2, "ghost users").
-    /// `request` is the error's request, with its node.
+    /// Handles a bounce from `client`, removing the session if it is really gone (XEP-0045 §18.1.2, "ghost users").
+    ///
+    /// `request` is the node and number of the request that carried the bounce.
     pub(super) async fn check_ghost(&mut self, client: &Jid, error: &Stanza, request: (u64, i64)) {
         let verdict = match self.cx.hosts().contains(client.domain()) {
             _ if self.state.occupants.of(client).is_none() => Verdict::Stays,
@@ -208,7 +216,7 @@ impl Room {
         self.send_done(request.0, request.1);
     }
 
-    /// Removes sessions that have ended without a word.
+    /// Removes sessions that disappeared without leaving the room.
     pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
         let facts = Facts::of_room(&self.shared, &self.cx);
         for session in sessions {
@@ -221,19 +229,21 @@ impl Room {
             remove_session(&mut removal, session, &Children::new(), &cause);
             let output = removal.output;
             if let Err(error) = self.commit(after, sequence, output, None).await {
-                tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not remove an occupant");
+                tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to remove occupant");
             }
         }
     }
 
-    /// Deletes a room that ends with its last occupant. A room that is not open yet ends with its creator.
-    /// Does nothing during a [grace period](super::grace).
+    /// Deletes the room if it is empty and either temporary or still locked. Does nothing during a [grace
+    /// period](super::grace).
     pub(super) async fn delete_if_abandoned(&mut self) {
         let is_lasting = self.state.config.is_persistent && !self.state.is_locked;
         let is_abandoned = self.state.occupants.is_empty() && !is_lasting && self.grace_since.is_none();
-        let Some(number) = self.number.filter(|_| is_abandoned) else {
+        if !is_abandoned {
             return;
-        };
+        }
+        let Some(number) = self.number else { return };
+
         let event = room_events::destroyed(&self.cx, &self.state.address);
         match self
             .cx
@@ -247,8 +257,8 @@ impl Room {
                 self.number = None;
                 self.clear(number);
             }
-            // Whoever looks for the room next deletes it.
-            Err(error) => tracing::warn!(target: "muc", %error, "could not delete a temporary room"),
+            // The deletion is retried the next time the room is loaded.
+            Err(error) => tracing::warn!(target: "muc", %error, "failed to delete temporary room"),
         }
     }
 }

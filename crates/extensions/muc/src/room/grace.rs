@@ -8,8 +8,8 @@
 //! - a node that is shutting down or fenced ends its sessions;
 //! - the room removes a session that it can no longer reach.
 //!
-//! It runs to its end even if somebody rejoins, because the first client back may be a bot that leaves again. It is
-//! measured on the monotonic clock and never stored, so downtime of any length does not count.
+//! The period runs to completion even if an occupant rejoins, because the first client back may be a bot that leaves
+//! again. It is measured on the monotonic clock and never stored, so downtime does not count toward it.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::Room;
 
 impl Room {
-    /// Starts the grace period if this is an open temporary room.
+    /// Starts the grace period if this is an unlocked temporary room.
     ///
     /// A locked room has no history yet, and its creator needs status 201 again to configure it (XEP-0045 §10.1.1).
     pub(super) fn start_grace_period(&mut self) {

@@ -1,4 +1,4 @@
-//! Users who have an affiliation as members of a group. When the group changes, their affiliation changes at once.
+//! Keeps inherited affiliations in sync with group membership. Group changes take effect immediately.
 
 use protocol::{PresenceType, Stanza, StanzaError};
 use storage::{GroupAffiliations, RoomAffiliation};
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Room {
-    /// Groups have changed. `groups` has their affiliations with many rooms, if the database has answered.
+    /// Applies a group change, using the prefetched `groups` if possible and querying the database otherwise.
     pub(super) async fn on_groups_changed(&mut self, groups: Option<&GroupAffiliations>) {
         self.must_read_groups = true;
         if let Some(members) = groups.and_then(|groups| self.members_without_own_groups(groups))
@@ -22,8 +22,8 @@ impl Room {
         self.refresh_groups().await;
     }
 
-    /// Members of groups with an affiliation, if the room has no groups of its own. Returns `None` if they must be read
-    /// from the database.
+    /// Returns the inherited affiliations from the prefetched data, which suffices for a room with no groups of its
+    /// own. Returns `None` if they must be read from the database.
     fn members_without_own_groups<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
         let number = self.number?;
         if self.takeover.is_some() || groups.rooms.contains(&number) {
@@ -33,9 +33,9 @@ impl Room {
         Some(groups.administrators.get(&host).map(Vec::as_slice).unwrap_or_default())
     }
 
-    /// Reads and applies changed groups. If the database does not answer, the next tick tries again.
+    /// Reloads the inherited affiliations if they are stale. A failed query is retried on the next tick.
     pub(super) async fn refresh_groups(&mut self) {
-        // Until the end of a takeover, nobody seems to be in the room.
+        // The occupants are unknown until the takeover completes.
         if !self.must_read_groups || self.takeover.is_some() {
             return;
         }
@@ -48,7 +48,7 @@ impl Room {
     async fn try_refresh_groups(&mut self) -> Result<(), StanzaError> {
         let Some(number) = self.number else { return Ok(()) };
         let members = self.cx.storage().rooms().group_members(number).await;
-        let members = members.map_err(|error| self.cx.unavailable("reading the groups of a room", &error))?;
+        let members = members.map_err(|error| self.cx.unavailable("reading a room's groups", &error))?;
         self.apply_groups(&members).await
     }
 

@@ -1,4 +1,4 @@
-//! Messages in memory. All rooms together have a maximum; the database has the others.
+//! Trims the room's history cache to the node-wide budget, and reads evicted messages back from the database.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Room {
-    /// Removes the oldest messages from memory if the rooms of this node have too many.
+    /// Evicts the oldest cached messages if the room exceeds its share of the budget.
     pub(super) fn limit_messages(&mut self) {
         let total = self.shared.settings.load().history_bytes;
         let bytes = self.state.messages.bytes();
@@ -23,8 +23,8 @@ impl Room {
         }
     }
 
-    /// Reads the messages that one of these nodes has missed, and that are older than those in memory. A busy room
-    /// replaces those within a second.
+    /// Loads messages that any of the `records` has missed and that precede the history cache. A busy room can turn
+    /// over its entire cache within a second.
     pub(super) async fn read_missed(&self, records: &[&Record]) -> Vec<Arc<Logged>> {
         let seen = records
             .iter()
@@ -35,27 +35,29 @@ impl Room {
             before: self.state.messages.iter().next().map(|oldest| oldest.id),
             ..ArchiveFilter::default()
         };
-        let Some(number) = self
-            .number
-            .filter(|_| filter.after.is_some() && filter.after < filter.before)
-        else {
+        let Some(number) = self.number else { return Vec::new() };
+        let has_gap = filter.after.is_some() && filter.after < filter.before;
+        if !has_gap {
             return Vec::new();
-        };
+        }
+
         let read = persist::newest_messages(self.cx.storage(), number, filter, RECENT_MAX).await;
         if !matches!(read, Ok((_, true))) {
             tracing::warn!(
                 target: "muc", room = %self.state.address, error = read.as_ref().err().map(tracing::field::display),
-                "could not send a server all messages of a room that it has missed; they are in the archive"
+                "failed to replay all missed room messages to a node; they remain in the archive"
             );
         }
         read.map(|(messages, _)| messages.into()).unwrap_or_default()
     }
 
-    /// Reads the messages that were removed from memory, for users who need them now.
+    /// Refills the history cache from the database if it was trimmed.
     pub(super) async fn restore_messages(&mut self) {
-        let Some(number) = self.number.filter(|_| self.state.messages.is_shortened()) else {
+        let Some(number) = self.number else { return };
+        if !self.state.messages.is_shortened() {
             return;
-        };
+        }
+
         match persist::last_messages(self.cx.storage(), number).await {
             Ok(read) => {
                 let mut messages = Messages::default();
@@ -64,7 +66,7 @@ impl Room {
             }
             Err(error) => tracing::warn!(
                 target: "muc", room = %self.state.address, %error,
-                "could not read the old messages of a room; people see fewer"
+                "failed to load room history; occupants will receive fewer messages"
             ),
         }
     }

@@ -1,7 +1,10 @@
-//! Messages that wait for their commit. The room goes on with the next ones meanwhile, so that many share a commit.
+//! Pipelines groupchat messages so that many can share one database commit.
 //!
-//! Nobody gets a message before it is stored, and all get them in the order in which the room took them. Only plain
-//! messages to everybody wait here. Before anything else happens in the room, [`Room::settle`] finishes them all.
+//! **Invariant:** no message is delivered before it is stored, and all occupants receive messages in the order in which
+//! the room accepted them.
+//!
+//! Only plain groupchat messages are pipelined. [`Room::settle`] drains the pipeline before the room does anything
+//! else.
 
 use std::{
     collections::VecDeque,
@@ -25,17 +28,17 @@ use crate::{
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
 };
 
-/// Maximum number of waiting messages. If this node dies, the next owner has to find them all among the room's last
-/// messages, to know them when their nodes send them again.
+/// Maximum number of pending messages. After a failover, they must all fit in the history that the new owner node
+/// loads, so that it can deduplicate them when the relays resend them.
 const PENDING_MAX: usize = MESSAGES_MAX / 3;
-/// Their size in bytes from which no further one is taken.
+/// Total size at which the pipeline stops accepting messages.
 const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
 
-/// Size of the messages that are sent together. They have to fit into one update with what the room adds to them, because a
-/// node counts them all as seen with the first update.
+/// Maximum size of the messages sent as one batch. A batch must fit in a single update, including the elements that the
+/// room adds, because a node marks the whole batch as seen on the first update.
 const TOGETHER_BYTES_MAX: usize = UPDATE_BYTES / 4;
 
-/// The waiting messages of a room, oldest first.
+/// A room's accepted but not yet delivered messages, oldest first.
 #[derive(Default)]
 pub(super) struct Pending {
     messages: VecDeque<PendingMessage>,
@@ -44,14 +47,14 @@ pub(super) struct Pending {
 
 struct PendingMessage {
     commit: Commit,
-    /// The stanza as its sender wrote it.
+    /// The original stanza, as received from the sender.
     stanza: Stanza,
     sequence: LogId,
-    /// The request, with its node.
+    /// Node and number of the request to ack.
     request: (u64, i64),
     origin: Option<Origin>,
     notifications: Vec<Notification>,
-    /// The stored message, and whether it counts for the strangers' part of the archive.
+    /// The logged message, and whether it counts against the archive quota for strangers.
     stored: Option<(Arc<Logged>, bool)>,
     work: WorkGuard,
 }
@@ -70,7 +73,7 @@ impl Pending {
         self.messages.len() >= PENDING_MAX || self.bytes >= PENDING_BYTES_MAX
     }
 
-    /// Waits until the oldest message can be sent. Never ready if there is none. It is cancel-safe.
+    /// Waits until the oldest message's commit completes, or forever if the queue is empty. Cancel-safe.
     pub(super) async fn ready(&mut self) {
         poll_fn(|cx| self.poll_first(cx)).await;
     }
@@ -85,7 +88,7 @@ impl Pending {
         Poll::Ready(())
     }
 
-    /// Removes the oldest message if its commit has ended.
+    /// Pops the oldest message if its commit has completed, successfully or not.
     fn take_finished(&mut self) -> Option<PendingMessage> {
         if self.poll_first(&mut Context::from_waker(Waker::noop())).is_pending() {
             return None;
@@ -97,7 +100,8 @@ impl Pending {
 }
 
 impl Room {
-    /// Whether a request may be handled while messages wait: it looks like a further one, and repeats none.
+    /// Returns whether a request can be handled without draining the pipeline. It must be an occupant's groupchat
+    /// message and not a duplicate of a pending one.
     pub(super) fn may_follow_pending(&self, node: u64, origin: Origin, stanza: &Stanza) -> bool {
         let is_repeated = |message: &PendingMessage| {
             message.origin == Some(origin) || message.request.0 == node && message.request.1 >= origin.number
@@ -111,7 +115,7 @@ impl Room {
             && !self.pending.messages.iter().any(is_repeated)
     }
 
-    /// Makes `after` the state, and queues the message that has led to it.
+    /// Queues a message for commit and makes `after` the current state.
     pub(super) fn add_pending(
         &mut self,
         number: RoomNumber,
@@ -131,6 +135,7 @@ impl Room {
         let appended = appended.map_err(|error| self.not_stored(error))?;
         let commit = appended.map_or(Commit::Done(Ok(())), Commit::Waiting);
         let is_stranger = stranger.is_some();
+
         self.state = after;
         self.pending.bytes += stanza.size();
         self.pending.messages.push_back(PendingMessage {
@@ -149,7 +154,7 @@ impl Room {
         Ok(())
     }
 
-    /// Waits until all messages are stored, and sends them. Returns those that could not be stored.
+    /// Waits for all pending commits and sends the messages. Returns the IDs of those that could not be stored.
     pub(super) async fn settle(&mut self) -> Vec<LogId> {
         let mut refused = Vec::new();
         while !self.pending.is_empty() {
@@ -159,8 +164,8 @@ impl Room {
         refused
     }
 
-    /// Sends the oldest messages, as far as they are stored. Each node gets them together. Returns those that could not
-    /// be stored.
+    /// Sends the committed messages at the front of the queue, in batches. Returns the IDs of those that could not be
+    /// stored.
     pub(super) async fn send_finished(&mut self) -> Vec<LogId> {
         self.has_lost_claim |= !self.wait_until_active().await;
         let (mut stored, mut bytes, mut refused) = (Vec::new(), 0, Vec::new());
@@ -180,7 +185,7 @@ impl Room {
         }
         self.send_together(stored);
         if self.pending.is_empty() {
-            // An idle room needs no buffer.
+            // Free the buffer while the room is idle.
             self.pending = Pending::default();
         }
         refused
@@ -209,10 +214,10 @@ impl Room {
         self.publish(&self.state.clone(), sequence, notifications, &origins, &requests);
     }
 
-    /// Forgets a message that could not be stored, and tells its sender.
+    /// Removes a message that could not be stored from the history cache, and bounces it.
     fn take_back(&mut self, message: &PendingMessage, error: &StanzaError) {
         Arc::make_mut(&mut self.state.messages).remove(message.sequence);
-        // A newer sequence number would tell the nodes that they have the messages which still wait.
+        // Reuse the message's sequence number. A newer one would make the nodes mark still pending messages as seen.
         let refusal = self.refusal(&message.stanza, error);
         self.publish(&self.state.clone(), message.sequence, refusal, &[], &[message.request]);
     }

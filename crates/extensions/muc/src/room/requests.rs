@@ -1,4 +1,4 @@
-//! One request, from a stanza to its effects.
+//! Processes one request: deduplication, rate limiting, lookups, dispatch and commit.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ use crate::{
 };
 
 impl Room {
-    /// Handles a stanza, unless it was handled before. In both cases, informs the sender's node.
+    /// Handles a request unless it is a duplicate, and acks it either way.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
         let wire::Request {
             origin,
@@ -42,12 +42,16 @@ impl Room {
         if !self.may_follow_pending(node, origin, &stanza) {
             self.settle().await;
         }
+
         let is_repeated = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
-        let sender = stanza.from.clone();
-        let Some(sender) = sender.filter(|_| !is_repeated && !self.messages.contains(&origin)) else {
-            self.settle().await;
-            return self.send_done(node, origin.number);
+        let sender = match &stanza.from {
+            Some(sender) if !is_repeated && !self.messages.contains(&origin) => sender.clone(),
+            _ => {
+                self.settle().await;
+                return self.send_done(node, origin.number);
+            }
         };
+
         if is_departure(&stanza) {
             self.take_session(&sender, node);
             return self.send_done(node, origin.number);
@@ -55,7 +59,7 @@ impl Room {
         if is_arrival(&stanza) || is_join(&stanza) {
             self.lasting.end_waiting(&sender);
         }
-        // After a session has moved, its node may know that earlier than this one.
+        // Trust an arrival over the local session table: the new node may learn of a move before this node does.
         let is_on_node = is_arrival(&stanza) || self.cx.node_of(&sender) == Some(node);
         let known = self.state.occupants.node_of(&sender);
         if is_on_node && known.is_some_and(|known| known != node) {
@@ -67,10 +71,11 @@ impl Room {
             }
             return self.send_done(node, origin.number);
         }
-        // Without an answer after a panic, the relay of the node would send the stanza to the next owner.
+
+        // Respond even after a panic, or the relay would resend the same stanza to the next owner node.
         if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza, &screened_recipients)).await {
             self.settle().await;
-            // The sender may try again at once, and must not find a room that was not created.
+            // Clean up first: the sender may retry immediately and must not find a half-created room.
             self.delete_if_abandoned().await;
             self.refuse(&stanza, &error, (node, origin.number));
         }
@@ -107,19 +112,21 @@ impl Room {
         if !is_service(&payer, &room) {
             shared.rates.of_sending(&traffic).pay(&cx, &payer)?;
         }
+
         let request = request?;
         screening::check_recipient(&self.state, stanza, screened_recipients)?;
         let may_wait = matches!(request, Request::Message(MessageRequest::Speak)) && !self.must_read_groups;
         if !may_wait {
             self.settle().await;
         }
-        // The costs are paid after the rights are checked. Until then, this saves work that would be thrown away.
+        // Fail early to avoid wasted work. The tokens are charged only after the permission checks pass.
         let costs = shared.rates.of_passing_on(&traffic, &request);
         costs.check(&cx, sender)?;
-        // The stanza may have been waiting when its sender was blocked.
+        // The sender may have been blocked while the stanza was queued.
         if matches!(request, Request::Presence(PresenceRequest::Join(_))) && cx.blocklist().blocks(sender) {
             return Err(Condition::Forbidden.into());
         }
+
         let sequence = self.cx.storage().log().next_id();
         if let Request::Presence(PresenceRequest::Join(join)) = &request
             && needs_older(&self.state, join.history, sequence, self.cx.storage().clock())
@@ -135,8 +142,9 @@ impl Room {
         )
         .await?;
         (facts.node, facts.origin) = (node, Some(origin));
+
         match (&request, self.number) {
-            // Only this server is known to refuse private messages, and no messages for everybody, with these errors.
+            // Only this server is known to use these errors solely for private messages and never for groupchat.
             (Request::Refusal(_), _) if cx.hosts().contains(sender.domain()) => {}
             (Request::Undelivered | Request::Refusal(_), _) => {
                 self.check_ghost(sender, stanza, (node, origin.number)).await;
@@ -159,14 +167,15 @@ impl Room {
                 self.begin(created);
             }
             (Request::Iq(IqRequest::Create { .. }), Some(_)) => {
-                return Err(StanzaError::with_text(Condition::Conflict, "the room exists already"));
+                return Err(StanzaError::with_text(Condition::Conflict, "the room already exists"));
             }
-            // XEP-0410: the errors for these requests tell a client that it is not in the room. A missing room gives
-            // the same errors.
+            // XEP-0410: clients rely on these requests' errors to detect that they are not in the room, so a
+            // nonexistent room must return the same errors.
             (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
             (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
             _ => {}
         }
+
         let is_reload = matches!(request, Request::Iq(IqRequest::Reload));
         let mut after = self.state.clone();
         let request_of_sender = RoomRequest {
@@ -182,7 +191,9 @@ impl Room {
             cx.note_excess(sender, limit);
         }
         let mut output = output?;
-        // A stranger's answer takes the stranger's part of an inbox. On the way to another server, it counts for the asker.
+
+        // A stranger's response to a local user counts against the stranger's inbox quota. A response bound for a
+        // remote server counts against the requester.
         let is_for_local = recipient(&output).is_some_and(|to| cx.hosts().contains(to.domain()));
         if traffic.way == Way::Answer && traffic.standing == Standing::Stranger && is_for_local {
             for notification in &mut output.notifications {
@@ -195,14 +206,16 @@ impl Room {
             (Some(asked), Way::Individuals, Kind::Iq(_)) => shared.rates.count_query(sender, asked),
             _ => {}
         }
+
         let Some(number) = self.number else {
-            // The room does not exist any more, but the sender does not know that yet.
+            // The sender is unaware that the room no longer exists.
             self.answer(output.notifications, (node, origin.number));
             return Ok(());
         };
         if may_wait && output.public.is_some() && persist::is_only_message(&self.state, &after, &output) {
             return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
         }
+
         for refused in self.settle().await {
             Arc::make_mut(&mut after.messages).remove(refused);
         }
@@ -231,7 +244,8 @@ impl Room {
         Ok(())
     }
 
-    /// Continues with a new room. The groups that administer all rooms are not in its state yet.
+    /// Installs a newly created room. Its state still lacks the groups that administer all rooms, so they are marked
+    /// stale.
     fn begin(&mut self, created: Created) {
         (self.number, self.state) = (Some(created.number), created.state);
         self.must_read_groups = true;
@@ -239,7 +253,7 @@ impl Room {
     }
 }
 
-/// The address that gets a request or an answer.
+/// Returns the recipient of a forwarded request or response.
 fn recipient(output: &Output) -> Option<&Jid> {
     match &output.notifications.first()?.to {
         Recipients::These(to) => to.first(),
@@ -247,7 +261,7 @@ fn recipient(output: &Output) -> Option<&Jid> {
     }
 }
 
-/// Error for everything but entering, which creates the room.
+/// Returns the error for a request to a nonexistent room. A join creates the room instead.
 pub(crate) fn no_such_room() -> StanzaError {
-    StanzaError::with_text(Condition::ItemNotFound, "there is no such room")
+    StanzaError::with_text(Condition::ItemNotFound, "room not found")
 }

@@ -1,7 +1,8 @@
-//! Compares running rooms with the database.
+//! Resyncs running rooms with the database.
 //!
-//! A room that differs stops its task. The next owner loads the stored state, and its takeover removes the occupants who
-//! may not stay: banned users, or everybody if the room is gone or its name belongs to another room.
+//! A room that differs from its stored state stops its task. The next owner node loads the stored state, and the
+//! takeover removes occupants who are no longer admitted: banned users, or all occupants if the room was deleted or its
+//! name now belongs to a different room.
 
 use std::sync::Arc;
 
@@ -12,10 +13,10 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use super::Room;
 use crate::{hats::Hats, persist, state::RoomState};
 
-/// Number of resyncs that a busy room can fall behind. Beyond that, it assumes that it is stale.
+/// Number of resync notices that a busy room can lag behind before it assumes that it is stale.
 const BACKLOG_MAX: usize = 8;
 
-/// Passes each resync on to the rooms that this node runs.
+/// Broadcasts resync notices to the rooms that this node owns.
 pub(crate) struct RoomResync(broadcast::Sender<Arc<Notice>>);
 
 pub(super) struct Notice {
@@ -62,7 +63,7 @@ impl Room {
         }
         self.settle().await;
         if let Err(error) = self.stop_if_stale(number).await {
-            tracing::warn!(target: "muc", room = %self.state.address, %error, "could not resync a room; retrying");
+            tracing::warn!(target: "muc", room = %self.state.address, %error, "failed to resync room; retrying");
             self.cx.resync().request(Changed::Room(number));
         }
     }
@@ -74,7 +75,8 @@ impl Room {
             return Ok(());
         };
         let _permit = shared.loading.take(self.state.address.to_string(), 1).await;
-        // The read covers every notice so far. A room that lagged while it waited would otherwise queue again at once.
+        // This read covers all notices so far. Discard them, or a room that lagged while waiting for the permit would
+        // immediately queue again.
         self.resyncs = self.resyncs.resubscribe();
         let stored = persist::load_without_messages(&storage, service, &self.state.address).await?;
 
@@ -91,7 +93,7 @@ impl Room {
                 self.flush_occupants().await;
             }
         }
-        tracing::info!(target: "muc", room = %self.state.address, "a room differs from the database; reloading it");
+        tracing::info!(target: "muc", room = %self.state.address, "room differs from the database; reloading");
         self.is_stopped = true;
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! [Lasting occupants](crate::lasting) when nodes end: they are restored, get what a lost node has not sent them, or are
-//! told that the service stops.
+//! Handles [durable occupants](crate::lasting) when a node goes down: restores them after a takeover, resends stanzas
+//! that the failed node did not deliver, and notifies them when the service shuts down.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -16,19 +16,19 @@ use crate::{
     wire::{Delivery, SessionRecord},
 };
 
-/// Timeout for the last presence to leave for other servers, when the service stops.
+/// Time to wait for the shutdown presence to be sent to remote servers.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for the last write of the occupants, when this node stops.
+/// Time to wait for the final occupant write when this node stops.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of stanzas that are kept after a node is gone. The room learns of the loss a moment later.
+/// Maximum number of stanzas buffered between a node's failure and the room being notified of it.
 const UNSENT_MAX: usize = 10_000;
 
-/// Stanzas that nodes which are gone have not got, each with its node.
+/// Stanzas that failed nodes never received, each paired with its destination node.
 #[derive(Default)]
 pub(super) struct Missed {
-    /// Those that were on their way. The connection to the node has limited them.
+    /// In flight when the node failed. Bounded by the link to that node.
     undelivered: Vec<(u64, Delivery)>,
-    /// Later ones.
+    /// Produced after the node failed.
     unsent: Vec<(u64, Delivery)>,
 }
 
@@ -44,8 +44,10 @@ impl Missed {
 }
 
 impl Room {
-    /// Adds the lasting occupants that no node has reported. This node serves them from now on, so they are added to its
-    /// record. By that record, those who cannot stay are told so, and the others learn who has gone.
+    /// Restores the durable occupants that no node reported.
+    ///
+    /// This node serves them from now on, so they are added to its record. Synchronizing that record then notifies
+    /// those who could not be restored, and informs the rest of who has left.
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
         let (me, stored) = (self.cx.node(), mem::take(&mut self.stored_sessions));
         self.lasting = Lasting::resume(&self.cx, self.number, &stored);
@@ -53,12 +55,13 @@ impl Room {
             |session: &SessionRecord| Role::parse(&session.role).is_some_and(|it| self.state.is_visible(it));
         let visible = stored.iter().map(|stored| &stored.session).filter(|it| is_visible(it));
         let visible: BTreeMap<_, _> = visible.map(|session| (session.nick.clone(), session.version)).collect();
-        // The rows are written a moment after the nodes are told. So a node with occupants of the room knows more.
+        // Rows are written shortly after the nodes are updated, so prefer a node's record to the database.
         let known = records.values().filter(|record| !record.sessions.is_empty());
         let (seen, last_sequence) = match known.max_by_key(|record| record.last_sequence) {
             Some(record) => (record.visible.clone(), record.last_sequence),
             None => (visible.clone(), 0),
         };
+
         let (mut unreported, password) = (Vec::new(), password_digest(&self.state));
         for mut session in stored.into_iter().filter(|it| it.is_lasting).map(|it| it.session) {
             let is_reported = self.state.occupants.of(&session.jid).is_some();
@@ -71,13 +74,15 @@ impl Room {
             let version = seen.get(&session.nick).copied();
             let has_left = version.is_none() && last_sequence > session.version && visible.contains_key(&session.nick);
             session.version = session.version.max(version.unwrap_or_default());
-            // An owner of an earlier version leaves the rows as they are, whoever leaves and whatever password is set.
+            // An owner node running an earlier version does not update the rows when occupants leave or the password
+            // changes.
             let is_locked_out = password.is_some() && session.presence.id.as_deref() != password.as_deref();
             if !has_left && !is_locked_out && session.role != Role::None.as_str() {
                 add_session(&mut self.state, me, &session, &self.shared.key);
             }
             unreported.push((session.jid.clone(), session));
         }
+
         let own = records.entry(me).or_default();
         if own.sessions.is_empty() {
             (own.visible, own.last_sequence) = (seen, last_sequence);
@@ -85,15 +90,15 @@ impl Room {
         own.sessions.extend(unreported);
     }
 
-    /// Begins to write the changes of the lasting occupants.
+    /// Starts writing any changes to the durable occupants.
     pub(super) fn store_occupants(&mut self) {
-        if let Some(number) = self.number.filter(|_| self.takeover.is_none()) {
+        if self.takeover.is_none() && let Some(number) = self.number {
             self.lasting
                 .store(&self.cx, &self.shared.occupants, number, &self.state);
         }
     }
 
-    /// Writes the lasting occupants as they are, for the next owner.
+    /// Writes the durable occupants' current state for the next owner node, and waits briefly for completion.
     pub(super) async fn flush_occupants(&mut self) {
         self.lasting.include_presence();
         let writing = async {
@@ -105,7 +110,7 @@ impl Room {
         let _ = timeout(STORE_TIMEOUT, writing).await;
     }
 
-    /// Removes the sessions that were lost with their node, and that no other node has adopted.
+    /// Removes sessions that lost their node and were not adopted in time.
     pub(super) async fn remove_overdue(&mut self) {
         let overdue = self.lasting.take_overdue();
         if !overdue.is_empty() {
@@ -114,8 +119,8 @@ impl Room {
         }
     }
 
-    /// Takes the stanzas that lost nodes have not passed on to other servers and components. Their remote occupants must
-    /// not have been moved yet.
+    /// Takes the stanzas that failed nodes did not forward to remote servers and components. Must be called before
+    /// those nodes' remote occupants are moved.
     pub(super) fn take_missed(&mut self) -> Vec<Notification> {
         let Missed { undelivered, unsent } = mem::take(&mut self.missed);
         let notifications = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
@@ -137,8 +142,10 @@ impl Room {
         notifications.collect()
     }
 
-    /// The last node stops, so the remote occupants leave (XEP-0045 §11.2). Those who cannot be told so lose what waits for
-    /// them. They are stored without a role, and are told after the next start.
+    /// Removes the remote occupants because the last node is shutting down (XEP-0045 §11.2).
+    ///
+    /// Occupants who cannot be notified in time lose their queued stanzas. They are stored without a role and notified
+    /// after the next start.
     pub(super) async fn dismiss_remote(&mut self) {
         let (cause, before) = (Cause::code(status::SHUTDOWN), Arc::clone(&self.state.occupants));
         let remote = before.iter().filter(|occupant| is_remote(&self.cx, &occupant.user));
@@ -154,6 +161,7 @@ impl Room {
                 self.cx.send(presence.clone().to(session)).await;
             }
         }
+
         let deadline = Instant::now() + FAREWELL_TIMEOUT;
         for occupant in remote {
             let sending = self.cx.wait_until_sent(&self.state.address, &occupant.user);
@@ -170,7 +178,7 @@ impl Room {
         }
     }
 
-    /// The node of a remote occupant stops. This one sends the occupant's stanzas from now on.
+    /// Moves a remote occupant's session to this node because the node `from` is shutting down.
     pub(super) fn take_session(&mut self, session: &Jid, from: u64) {
         if from != self.cx.node() && self.state.occupants.node_of(session) == Some(from) {
             self.move_session(session, self.cx.node());

@@ -1,15 +1,17 @@
-//! Taking a room over from another node, and losing nodes.
+//! Room failover and recovery from node loss.
 //!
-//! One node owns a room. Every node with occupants keeps a [`Record`] of what they have seen. When the owner is gone:
+//! **Invariant:** a change of owner never removes an occupant whose node is alive.
 //!
-//! 1. The new owner asks all nodes for a *report* of their record: `begin_takeover`. Requests to the room wait.
-//! 2. When every living node has reported, it puts the room together from the records: `finish_takeover`.
-//! 3. It sends each node what its occupants have not seen: `synchronize`.
-//! 4. It looks for the sessions of dead nodes: `find_sessions`. They leave the room once, unless they have moved to
-//!    another node or are [lasting](crate::lasting).
+//! One node owns a room, and every node with occupants keeps a [`Record`] of what they have seen. When the owner fails:
 //!
-//! So no occupant on a living node is removed. A node that was too slow to get everything reports again later, and so does
-//! one that was declared dead and has come back: `on_late_report`. Step 3 is then repeated for it.
+//! 1. The new owner asks every node to *report* its record, and queues incoming requests (`begin_takeover`).
+//! 2. Once all live nodes have reported, it rebuilds the room from their records (`finish_takeover`).
+//! 3. It sends each node whatever its occupants have missed (`synchronize`).
+//! 4. It removes each session of a failed node exactly once, unless the session has moved to another node or is
+//!    [durable](crate::lasting) (`find_sessions`).
+//!
+//! A node that fell behind, or that was declared dead and has returned, reports later and goes through step 3 again
+//! (`on_late_report`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,17 +32,17 @@ use crate::{
     wire::{self, Content, Delivery, Report},
 };
 
-/// Collects the reports of the nodes.
+/// State of a takeover in progress.
 pub(super) struct Takeover {
-    /// Nodes whose reports are missing.
+    /// Nodes that have not finished reporting.
     pending: BTreeSet<u64>,
     records: BTreeMap<u64, Record>,
-    /// Requests that arrived meanwhile, with their nodes.
+    /// Requests deferred until the takeover completes, each with its source node.
     pub(super) requests: Vec<(u64, wire::Request)>,
 }
 
 impl Room {
-    /// Asks all nodes for reports. The relay of this one reports unasked.
+    /// Requests a report from every peer. The local relay reports on its own.
     pub(super) fn begin_takeover(&mut self) {
         let others = self.cx.nodes();
         for node in &others {
@@ -53,7 +55,7 @@ impl Room {
         });
     }
 
-    /// Asks the nodes again whose reports are missing, and those that have missed something.
+    /// Repeats the report request to nodes that have not responded or are lagging.
     pub(super) async fn ask_again(&mut self) {
         let nodes = self.cx.nodes();
         self.lagging_nodes.retain(|node| nodes.contains(node));
@@ -82,7 +84,7 @@ impl Room {
         }
     }
 
-    /// Starts the room when no report is missing any more. Dead nodes report nothing.
+    /// Rebuilds the room and handles the deferred requests, provided that all live nodes have reported.
     async fn finish_takeover(&mut self) {
         let (me, nodes) = (self.cx.node(), self.cx.nodes());
         let is_alive = |node: &u64| *node == me || nodes.contains(node);
@@ -90,20 +92,22 @@ impl Room {
         let Some(mut takeover) = self.takeover.take_if(is_ready) else {
             return;
         };
+
         self.restore_messages().await;
         let older = self.read_missed(&Vec::from_iter(takeover.records.values())).await;
-        // Occupants of a room that is no longer in the database learn that they are out of it.
+        // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
         for (node, record) in &takeover.records {
             if !is_alive(node) || !self.is_described_by(record) {
                 continue;
             }
             add_occupants(&mut self.state, *node, record, &self.shared.key);
-            // Sequence numbers must grow, although the clock of the last owner may have been ahead of this one.
+            // Keep sequence numbers monotonic even if the previous owner's clock was ahead of this node's.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
             self.messages.extend(&record.messages);
         }
         self.messages.extend(older.iter().filter_map(|message| message.origin));
         keep_recent(&mut self.messages);
+
         self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
             self.synchronize(*node, record, &older);
@@ -112,8 +116,9 @@ impl Room {
         self.find_sessions().await;
         self.remove_blocked().await;
         self.delete_if_abandoned().await;
+
         for (node, request) in takeover.requests {
-            // There may be thousands. The next owner gets the others again.
+            // There may be thousands, so recheck the claim each time. The relays resend the rest to the next owner.
             if !self.wait_until_active().await {
                 return;
             }
@@ -122,18 +127,19 @@ impl Room {
         self.settle().await;
     }
 
-    /// A node reports that was not asked, or was asked because it has missed something.
+    /// Handles a report received outside a takeover, either unsolicited or requested from a lagging node.
     async fn on_late_report(&mut self, node: u64) {
         let Some(record) = self.late_reports.remove(&node) else {
             return;
         };
-        // A node reports twice if it finds the new owner itself and is asked, too. Its occupants must get nothing twice.
+        // A node reports twice if it discovers the new owner and also receives its request. Ignore the second report to
+        // avoid duplicate stanzas.
         if self.up_to_date_nodes.contains(&node) {
             return;
         }
         self.restore_messages().await;
         let older = self.read_missed(&[&record]).await;
-        // A node that has not reported before was declared dead and has come back, so its occupants were removed.
+        // An unknown node was declared dead and has returned. Its occupants were removed, so add them back.
         if self.is_described_by(&record)
             && !self.last_requests.contains_key(&node)
             && !self.lagging_nodes.contains(&node)
@@ -149,12 +155,12 @@ impl Room {
         self.synchronize(node, &record, &older);
     }
 
-    /// Whether a record is about this room. Occupants of a destroyed or lost room must not end up in its namesake.
+    /// Returns whether `record` belongs to this room rather than to a destroyed or lost room with the same name.
     fn is_described_by(&self, record: &Record) -> bool {
         self.number.is_some_and(|number| record.room == Some(number.get()))
     }
 
-    /// Sends a node everything that its occupants have not seen, and what it has to know.
+    /// Sends a node a fresh record along with all the stanzas that its occupants have missed.
     fn synchronize(&mut self, node: u64, record: &Record, older: &[Arc<Logged>]) {
         self.lagging_nodes.retain(|lagging| *lagging != node);
         self.up_to_date_nodes.insert(node);
@@ -163,6 +169,7 @@ impl Room {
         if record.sessions.is_empty() && !has_sessions {
             return;
         }
+
         let notifications = differences(&self.state, node, record, older);
         let deliveries = notifications
             .into_iter()
@@ -186,7 +193,7 @@ impl Room {
         self.send_updates(node, updates);
     }
 
-    /// Finds out where the sessions of lost nodes are now. Sessions may have moved before their node ended.
+    /// Drops the state kept for failed nodes and locates their sessions, which may have moved before the failure.
     pub(super) async fn on_nodes_changed(&mut self) {
         let nodes = self.cx.nodes();
         let me = self.cx.node();
@@ -198,6 +205,7 @@ impl Room {
         self.finish_takeover().await;
     }
 
+    /// Moves the sessions of failed nodes to live ones, and removes those that are gone and not durable.
     async fn find_sessions(&mut self) {
         if self.takeover.is_some() {
             return;
@@ -221,8 +229,8 @@ impl Room {
         self.remove_sessions(&lost).await;
     }
 
-    /// This node stops: sessions that have moved to other nodes get their stanzas there. Another node serves the remote
-    /// occupants.
+    /// Reassigns this node's sessions before the room stops. Local sessions that have moved go to their new node, and
+    /// on shutdown remote occupants go to a peer.
     pub(super) fn hand_over(&mut self) {
         let me = self.cx.node();
         let sessions = self
@@ -230,9 +238,9 @@ impl Room {
             .occupants
             .sessions()
             .filter(|(_, session)| session.node == me);
-        let other = self.cx.nodes().first().copied().filter(|_| self.shared.is_stopping());
+        let peer = if self.shared.is_stopping() { self.cx.nodes().first().copied() } else { None };
         let new_node = |session: &Jid| match is_remote(&self.cx, session) {
-            true => other,
+            true => peer,
             false => self.cx.node_of(session).filter(|node| *node != me),
         };
         let moved = sessions.filter_map(|(_, session)| Some((session.jid.clone(), new_node(&session.jid)?)));
@@ -241,7 +249,7 @@ impl Room {
         }
     }
 
-    /// A session is on another node now, which gets its stanzas from now on.
+    /// Routes the session's stanzas through `node` from now on.
     pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
         if let Some(from) = self.state.occupants.node_of(session) {
             let session = session.clone();

@@ -1,4 +1,4 @@
-//! Messages for members who are not in the room, as Siskin and Snikket for iOS ask for them.
+//! Message delivery to absent members, as used by Siskin and Snikket for iOS.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const BODY: &str = "<body>Double, double</body>";
 const FAR_ROOM: &str = "heath@rooms.example";
 const NOBODY: [&str; 0] = [];
 
-/// A lasting room with its owner in it, and a phone with push whose user is a member.
+/// A persistent room with its owner present, and a member whose phone has push enabled.
 struct Story {
     server: RoomHarness,
     others: OtherServers,
@@ -44,7 +44,7 @@ impl Story {
         (story, phone)
     }
 
-    /// The phone has asked for the messages of a room, and its app is closed.
+    /// Sets up a phone that has opted in to messages from `room` and then disconnected.
     async fn with_closed_app(room: &str) -> Self {
         let (story, mut phone) = Self::open().await;
         phone.sends(&ask_for_messages(room, "hag", true)).await;
@@ -58,20 +58,20 @@ impl Story {
         self.crone.sends(&change_lists(&item)).await;
     }
 
-    /// The owner says something. Returns the devices that it wakes.
+    /// Sends a groupchat message from the owner and returns the devices that it wakes.
     async fn wakes(&mut self, inside: &str) -> Vec<String> {
         says(&mut self.crone, inside).await;
         self.others.woken(&self.server.harness.router).await
     }
 
-    /// A groupchat message arrives from another server. Returns the devices that it wakes.
+    /// Injects a groupchat message from a remote server and returns the devices that it wakes.
     async fn arrives(&self, from: &str, to: &str, inside: &str) -> Vec<String> {
         let message = format!("<message type='groupchat' from='{from}' to='{to}'>{inside}</message>");
         self.server.harness.arrives(&message).await;
         self.others.woken(&self.server.harness.router).await
     }
 
-    /// Logs in, and returns the client with the number of the messages that have waited.
+    /// Logs in and returns the client along with the number of offline messages it received.
     async fn logs_in(&self, full: &str) -> (Client, usize) {
         let mut client = self.server.harness.client(full).await.waiting_for_tasks();
         client.sends("<presence/>").await;
@@ -81,18 +81,18 @@ impl Story {
     }
 }
 
-/// Number of messages with a text that a client has received.
+/// Drains the client's stanzas and counts those with a body.
 fn texts(client: &mut Client) -> usize {
     let stanzas = std::iter::from_fn(|| client.next_stanza());
     stanzas.filter(|stanza| stanza.has("body", ns::CLIENT)).count()
 }
 
-/// The value of the field in the room's form; `None` if there is no such field.
+/// Returns the registration form's offline delivery flag, or `None` if the form does not offer it.
 async fn offered(client: &mut Client) -> Option<bool> {
     client.skips();
     let request = format!("<iq type='get' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'/></iq>");
     client.sends(&request).await;
-    let answer = client.next_stanza().expect("an answer");
+    let answer = client.next_stanza().expect("a response");
     let query = answer.find("query", ns::REGISTER).expect("a result").to_element();
     Form::find_in(&query).expect("a form").get_bool(OFFLINE)
 }
@@ -114,7 +114,7 @@ async fn a_member_switches_the_messages_on_and_off_as_siskin_does() {
     assert_eq!(offered(&mut phone).await, Some(true));
     assert_eq!(story.wakes(BODY).await, ["phone"]);
     phone.sends(&unregister(ROOM)).await;
-    assert_eq!(offered(&mut phone).await, Some(false), "the membership stays");
+    assert_eq!(offered(&mut phone).await, Some(false), "membership should be kept");
     assert_eq!(story.wakes(BODY).await, NOBODY);
     for is_wanted in [true, false] {
         phone.sends(&ask_for_messages(ROOM, "hag", is_wanted)).await;
@@ -169,7 +169,7 @@ async fn a_desktop_in_the_room_does_not_keep_the_phone_asleep() {
         assert_eq!(story.wakes(BODY).await, ["phone"]);
         assert_eq!(texts(&mut desktop), 1);
         says(&mut desktop, BODY).await;
-        assert_eq!(story.wakes("").await, NOBODY, "the member has written it");
+        assert_eq!(story.wakes("").await, NOBODY, "own messages should not wake the phone");
     }
 }
 
@@ -183,7 +183,7 @@ async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for
     harness.make_contacts("hag66@localhost", "crone1@localhost").await;
     let no_archive = [("muc#roomconfig_enablearchiving", "0")];
     story.crone.sends(&configure(&no_archive)).await;
-    // The contact request has woken the phone.
+    // Discard the push triggered by the subscription request.
     story.wakes("").await;
     for _ in 0..12 {
         assert_eq!(story.wakes(BODY).await, ["phone"]);
@@ -195,7 +195,7 @@ async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for
     let (mut phone, waiting) = story.logs_in(PHONE).await;
     assert_eq!(waiting, 5 + 10);
     phone.sends(&join(&format!("{ROOM}/hag"))).await;
-    assert_eq!(texts(&mut phone), 12 - 5, "the history repeats none");
+    assert_eq!(texts(&mut phone), 12 - 5, "history should not repeat offline messages");
     phone.leaves().await;
     assert_eq!(story.logs_in(PHONE).await.1, 0);
 }
@@ -251,7 +251,7 @@ async fn a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_abs
     };
     let request = from_far(ask_for_messages(ROOM, "hecate", true));
     assert_eq!(recipients(request).await, [jid(FAR)]);
-    // Prosody wakes the phone, and returns this.
+    // Prosody wakes the phone but still bounces the message.
     let error = "<error type='cancel'><service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
     let bounce = format!("<message type='error' from='{FAR}' to='{FIRST}'>{error}</message>");
     assert_eq!(recipients(bounce).await, [jid(FAR)]);
@@ -268,7 +268,7 @@ async fn a_room_of_another_server_wakes_the_phone_only_after_a_registration() {
     assert_eq!(story.arrives(&author, BARE, BODY).await, ["phone"]);
     story.others.receive_nothing();
     let (mut phone, waiting) = story.logs_in(PHONE).await;
-    assert_eq!(waiting, 1, "the one that no archive has");
+    assert_eq!(waiting, 1, "only the unarchived message should be queued");
     phone.sends(&unregister(FAR_ROOM)).await;
     phone.leaves().await;
     story.others.skip();
@@ -295,7 +295,7 @@ async fn a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server
     assert_eq!(story.arrives(&author, DESKTOP, &history).await, NOBODY);
 }
 
-/// The rooms of Snikket send their messages unasked. The app sees that in the form, and submits nothing.
+/// Snikket rooms enable offline delivery by default. The app sees this in the form and never submits it.
 #[tokio::test]
 async fn the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_for_it() {
     let (enter, remove) = (join(&format!("{FAR_ROOM}/hag")), unregister(FAR_ROOM));

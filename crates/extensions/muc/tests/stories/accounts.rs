@@ -1,4 +1,4 @@
-//! Deleted accounts and the rooms that they leave behind.
+//! The effect of account deletion on rooms.
 
 use protocol::Condition;
 use storage::RoomList;
@@ -6,7 +6,7 @@ use testkit::test_rooms::join;
 
 use crate::support::{HAG, ROOM, WICCA, change_lists, configure, coven, list, present, read_list, refused};
 
-/// A new user of the same name has nothing of the old one.
+/// A new account must inherit nothing from a deleted account with the same name.
 #[tokio::test]
 async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_taken_over() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
@@ -24,7 +24,7 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
             .accounts()
             .delete(account.id)
             .await
-            .expect("the database answers");
+            .expect("query succeeds");
         router.accounts().forget_account(&account.jid);
     }
     for client in [crone, hag] {
@@ -38,20 +38,20 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
     wicca.asks(&read_list("affiliation='owner'"), &list(WICCA, "")).await;
     wicca.asks(&read_list("affiliation='member'"), &list(WICCA, "")).await;
 
-    // The new hag is a stranger.
+    // The recreated account is unaffiliated.
     hag = server.online(HAG).await;
     hag.sends(&join(&format!("{ROOM}/newhag"))).await;
     hag.next_stanza();
     let item = format!("affiliation='none' role='participant' jid='{HAG}'");
     hag.receives(&present(&format!("{ROOM}/newhag"), HAG, &item, &[110]));
 
-    let host = router.hosts().id("localhost").expect("it is served");
+    let host = router.hosts().id("localhost").expect("host exists");
     let rooms = router
         .storage()
         .rooms()
         .list(host, RoomList::WithoutOwner, "", 10)
         .await;
-    let rooms = rooms.expect("the database answers");
+    let rooms = rooms.expect("query succeeds");
     assert_eq!(
         rooms.iter().map(|room| room.name.as_str()).collect::<Vec<_>>(),
         ["coven"]

@@ -1,4 +1,4 @@
-//! Bans, members, moderators, and their lists (XEP-0045 §9).
+//! Admin use cases: managing bans, members and moderators (XEP-0045 §9).
 
 use protocol::Condition;
 use testkit::test_rooms::join;
@@ -36,7 +36,7 @@ async fn a_banned_user_leaves_and_cannot_come_back() {
         .await;
 }
 
-/// A ban can be lifted, and nobody else is touched by that.
+/// Lifting a ban must not affect whoever holds the banned user's former nickname.
 #[tokio::test]
 async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
     for (ban, is_present) in [
@@ -50,7 +50,7 @@ async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
         if !is_present {
             hag.sends(&format!("<presence type='unavailable' to='{THIRD}'/>")).await;
         }
-        // The others stay if their whole domain is banned.
+        // Membership keeps the other occupant in the room when the whole domain is banned.
         let others = "<item affiliation='member' jid='wiccarocks@localhost'/>";
         crone.sends(&change_lists(others)).await;
         crone
@@ -63,7 +63,7 @@ async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
 
         let by_nick = change_lists("<item affiliation='none' nick='thirdwitch'/>");
         assert_eq!(refused(&mut crone, &by_nick).await, Condition::ItemNotFound, "{ban}");
-        // The nickname is somebody else's by now.
+        // Another user takes the nickname.
         let member = "<item affiliation='member' jid='guest@localhost'/>";
         crone.sends(&change_lists(member)).await;
         let guest = server.occupant("guest@localhost/a", THIRD).await;
@@ -156,14 +156,14 @@ async fn a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter() {
     crone
         .sends(&change_lists("<item affiliation='member' jid='hecate@localhost'/>"))
         .await;
-    // The administrator's client invites new members.
+    // Inviting new members is left to the admin's client.
     hecate.receives_nothing();
     hecate.sends(&join(&format!("{ROOM}/hecate"))).await;
-    let first = hecate.next_stanza().expect("presence of the others").to_xml();
+    let first = hecate.next_stanza().expect("another occupant's presence").to_xml();
     assert!(first.contains(FIRST), "{first}");
 }
 
-/// The lists of members, administrators and owners have real addresses; that of bans tells who was thrown out.
+/// The member, admin and owner lists reveal real JIDs, and the ban list reveals who was banned.
 #[tokio::test]
 async fn lists_are_only_for_those_who_may_know_the_addresses() {
     for (is_non_anonymous, expected) in [("moderators", false), ("anyone", true)] {
@@ -176,7 +176,7 @@ async fn lists_are_only_for_those_who_may_know_the_addresses() {
         for affiliation in ["member", "admin", "owner", "outcast"] {
             let request = read_list(&format!("affiliation='{affiliation}'"));
             hag.sends(&request).await;
-            let answer = hag.next_stanza().expect("an answer");
+            let answer = hag.next_stanza().expect("a response");
             let is_shown = !answer.kind.is_error();
             assert_eq!(
                 is_shown,

@@ -1,4 +1,4 @@
-//! Queries for the messages of a room (XEP-0313).
+//! Room archive (MAM) queries (XEP-0313).
 
 use std::sync::{
     Arc,
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, says};
 
-/// Sends a request to the archive. Returns the results, and the answer or the condition of the error.
+/// Sends an IQ to the room. Returns the archived messages received, and the response payload or error condition.
 async fn asks(client: &mut Client, kind: &str, payload: &str) -> (Vec<Stanza>, Result<Element, Condition>) {
     client.skips();
     client
@@ -21,7 +21,7 @@ async fn asks(client: &mut Client, kind: &str, payload: &str) -> (Vec<Stanza>, R
         .await;
     let mut results = Vec::new();
     loop {
-        let stanza = client.next_stanza().expect("an answer");
+        let stanza = client.next_stanza().expect("a response");
         assert_eq!(stanza.from.as_ref().map(Jid::as_str), Some(ROOM));
         match stanza.kind {
             Kind::Iq(IqType::Result) => return (results, Ok(stanza.children[0].to_element())),
@@ -47,12 +47,12 @@ fn query(fields: &[(&str, &str)]) -> String {
     )
 }
 
-/// Query for a page.
+/// Builds a query with the given RSM elements.
 fn page(rsm: &str) -> String {
     format!("<query xmlns='urn:xmpp:mam:2'><set xmlns='http://jabber.org/protocol/rsm'>{rsm}</set></query>")
 }
 
-/// Text of an element in the `<set/>` at the end of a page.
+/// Returns the text of the RSM element `name` in a `<fin/>`.
 fn rsm(end: &Element, name: &str) -> String {
     let set = end.find("set", ns::RSM).expect("a page");
     set.find(name, ns::RSM).expect("the page has messages").own_text()
@@ -73,14 +73,14 @@ async fn who_may_enter_reads_the_messages_and_sees_only_nicknames() {
     for client in [&mut hag, &mut guest] {
         let (messages, end) = asks(client, "set", &query(&[])).await;
         assert_eq!(texts(&messages), ["one", "two", "three"]);
-        assert_eq!(end.expect("it may read them").get("complete"), Some("true"));
+        assert_eq!(end.expect("the query is allowed").get("complete"), Some("true"));
         let second = messages[1].to_xml();
         assert!(second.contains(&format!("from='{THIRD}'")), "{second}");
         assert!(!second.contains("hag66") && messages[1].to.is_none(), "{second}");
         let (_, refused) = asks(client, "set", &query(&[("with", CRONE)])).await;
-        assert_eq!(refused, Err(Condition::Forbidden), "it would tell who said what");
+        assert_eq!(refused, Err(Condition::Forbidden), "filtering by JID would deanonymize senders");
     }
-    // A moderator knows who the people are.
+    // Moderators can see real JIDs.
     let (messages, _) = asks(&mut crone, "set", &query(&[("with", HAG)])).await;
     assert_eq!(texts(&messages), ["two"]);
     let item = format!("<x xmlns='http://jabber.org/protocol/muc#user'><item jid='{HAG}'/></x>");
@@ -130,7 +130,7 @@ async fn pages_put_together_are_all_messages_in_order() {
     }
 }
 
-/// A message of somebody's own archive is as unknown as one that never was.
+/// An ID from a user's personal archive is treated like one that never existed.
 #[tokio::test]
 async fn ids_that_the_room_does_not_have_are_refused() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
@@ -140,7 +140,7 @@ async fn ids_that_the_room_does_not_have_are_refused() {
         .sends("<message type='chat' to='hag66@localhost'><body>hi</body></message>")
         .await;
     hag.next_stanza().expect("the message");
-    let foreign = hag.stanza_id().expect("it is archived").to_string();
+    let foreign = hag.stanza_id().expect("the message is archived").to_string();
     for id in ["made up", "0000000000000", "' OR 1=1--", &foreign] {
         for element in ["after", "before"] {
             let (_, answer) = asks(&mut hag, "set", &page(&format!("<{element}>{id}</{element}>"))).await;
@@ -153,7 +153,7 @@ async fn ids_that_the_room_does_not_have_are_refused() {
     }
 }
 
-/// Another server, whose connection has room for long answers only when the test allows it.
+/// A remote server whose connection has no capacity for large responses until the test grants it.
 struct SlowServer {
     waiting: Notify,
     allowed: Notify,
@@ -197,7 +197,7 @@ async fn a_client_of_another_server_gets_a_page_when_there_is_room_for_it() {
     assert_eq!(
         others.received.load(Ordering::Relaxed),
         3,
-        "two messages and the answer"
+        "two messages and the IQ result"
     );
 }
 
@@ -215,7 +215,7 @@ async fn banned_people_and_strangers_to_a_closed_room_read_nothing() {
     }
 }
 
-/// Some clients ask for old messages whenever they have entered, also if they have just created the room.
+/// Some clients query the archive after every join, even for a room they have just created.
 #[tokio::test]
 async fn the_creator_of_a_new_room_reads_its_empty_archive() {
     let server = RoomHarness::open().await;
@@ -283,7 +283,7 @@ async fn the_room_has_a_message_once_and_its_people_have_none_in_their_own_archi
         .await;
 }
 
-/// Otherwise a client could start any number of queries at the same time.
+/// Handling the query inline keeps a client from starting an unbounded number of concurrent queries.
 #[tokio::test]
 async fn a_query_for_a_room_that_is_not_in_memory_is_answered_before_the_next_stanza() {
     let unloading = Settings {
@@ -296,7 +296,7 @@ async fn a_query_for_a_room_that_is_not_in_memory_is_answered_before_the_next_st
     says(&mut crone, "<body>hi</body>").await;
     crone.leaves().await;
     server.wait_until_unloaded(ROOM).await;
-    // This client does not wait for the tasks of the rooms.
+    // Unlike `server.online`, this client does not wait for room tasks.
     let mut hag = server.harness.online(HAG).await;
     assert_eq!(asks(&mut hag, "set", &query(&[])).await.0.len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Pictures of rooms (XEP-0486).
+//! Room avatars (XEP-0486).
 
 use protocol::Condition;
 use testkit::test_rooms::join;
@@ -6,7 +6,7 @@ use testkit::test_rooms::join;
 use crate::support::{CRONE, HAG, ROOM, SECOND, WICCA, coven, done, notice, refused};
 
 const PICTURE: &str = "<PHOTO><TYPE>image/png</TYPE><BINVAL>aGVsbG8=</BINVAL></PHOTO>";
-/// SHA-1 of its bytes.
+/// SHA-1 of the decoded image.
 const HASH: &str = "aaf4c61ddcc5e8a2dabede0f3b482cd9aea9434d";
 
 fn picture(to: &str, hash: &str) -> String {
@@ -39,8 +39,8 @@ async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
     let mut guest = server.online("guest@localhost/a").await;
     let info = format!("<iq type='get' id='i' to='{ROOM}'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>");
     guest.sends(&info).await;
-    let info = guest.next_stanza().expect("information").to_xml();
-    // By its present name and by that of older clients.
+    let info = guest.next_stanza().expect("a disco#info result").to_xml();
+    // The hash appears under both the current and the legacy field name.
     assert_eq!(info.matches(HASH).count(), 2, "{info}");
     crone.sends(&set("")).await;
     hag.receives(&notice(HAG, &[104]));

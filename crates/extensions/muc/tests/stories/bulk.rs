@@ -1,4 +1,5 @@
-//! Ordinary work that comes in bulk: a program leads a meeting, or a client looks at everybody in a large room.
+//! Legitimate bulk traffic, such as a conference focus messaging every occupant or a client querying everyone in a
+//! large room.
 
 use std::iter;
 
@@ -32,7 +33,7 @@ fn membership(number: usize) -> String {
     change_lists(&format!("<item affiliation='member' jid='guest{number}@localhost'/>"))
 }
 
-/// Sends the stanzas without a pause. Returns the number of errors, and of the stanzas that the recipient has got.
+/// Sends `COUNT` stanzas back to back. Returns how many bounced and how many the recipient received.
 async fn counts(sender: &mut Client, recipient: &mut Client, stanza: fn(usize) -> String) -> (usize, usize) {
     let mut received = 0;
     for number in 0..COUNT {
@@ -73,7 +74,7 @@ async fn a_participant_asks_hundreds_at_once_but_writes_to_them_only_if_trusted(
     assert_eq!(counts(&mut hag, &mut wicca, private_message).await, (0, COUNT));
 }
 
-/// Lowers the rate of users, so that the stanzas exceed it on a slow machine, too.
+/// Lowers the per-user rate limit so that the tests exceed it even on a slow machine.
 fn limit_rate(server: &RoomHarness) {
     let settings = muc::Settings {
         user_rate: 3,

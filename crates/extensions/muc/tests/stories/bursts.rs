@@ -1,4 +1,4 @@
-//! Many messages that wait for one room.
+//! Pipelining of message bursts sent to one room.
 
 use muc::Settings;
 use protocol::{Stanza, ns};
@@ -30,7 +30,7 @@ async fn send_burst(client: &mut Client) {
 
 async fn next(client: &mut Client) -> Stanza {
     client.waits().await;
-    client.next_stanza().expect("a stanza has come")
+    client.next_stanza().expect("a stanza")
 }
 
 async fn receive_burst(client: &mut Client) {
@@ -47,7 +47,7 @@ async fn receive_burst(client: &mut Client) {
 async fn two_hundred_messages_take_at_most_ten_commits() {
     let (server, mut crone, mut wicca) = room_without_limits().await;
     let health = server.harness.router.storage().diagnostics();
-    // Now every statement is counted.
+    // A zero threshold makes the slow query log count every statement.
     health.set_slow_millis(0);
     send_burst(&mut crone).await;
     receive_burst(&mut wicca).await;

@@ -1,4 +1,5 @@
-//! The compliance archive has each message once, whatever its sender does. Users are told of it.
+//! The compliance archive records each message once, regardless of the sender's hints and preferences, and users are
+//! notified of the recording.
 
 #![allow(clippy::unwrap_used)]
 
@@ -74,7 +75,7 @@ async fn nothing_that_a_user_does_evades_it() {
         .await
         .unwrap();
     let texts: String = rows.iter().map(|row| searchable_text(&row.stanza).unwrap()).collect();
-    // A private message in a room is there as it was sent, and as it was received. The last one was written twice.
+    // The private message (5) is recorded both as sent and as received. Message 8 really was sent twice.
     assert_eq!(
         (texts.as_str(), rows[3].peer.as_str()),
         ("1234556788", "hag66@localhost")

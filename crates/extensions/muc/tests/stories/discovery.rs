@@ -1,4 +1,4 @@
-//! Service discovery of the service, of rooms and of occupants (XEP-0045 §6).
+//! Service discovery for the MUC service, rooms and occupants (XEP-0045 §6).
 
 use std::collections::BTreeSet;
 
@@ -31,10 +31,10 @@ fn items(from: &str, to: &str, items: &str) -> String {
 
 async fn info(client: &mut Client, to: &str) -> Info {
     client.sends(&query("info", to)).await;
-    let answer: Stanza = client.next_stanza().expect("an answer");
+    let answer: Stanza = client.next_stanza().expect("a response");
     let payload = answer.children.first().map(protocol::Child::to_element);
     let info = payload.as_ref().and_then(Info::parse);
-    info.unwrap_or_else(|| panic!("no information: {}", answer.to_xml()))
+    info.unwrap_or_else(|| panic!("not a disco#info result: {}", answer.to_xml()))
 }
 
 #[tokio::test]
@@ -252,7 +252,7 @@ async fn fields_have_their_registered_types_and_lists_offer_their_values() {
     crone
         .sends(&format!("<iq type='get' id='q' to='{ROOM}'>{query}</iq>"))
         .await;
-    let answer = crone.next_stanza().expect("an answer").children[0].to_element();
+    let answer = crone.next_stanza().expect("a response").children[0].to_element();
     let fields = Form::find_in(&answer).expect("a form").fields;
     for field in fields.iter().filter(|field| field.kind == Some(FieldKind::ListSingle)) {
         assert!(
@@ -272,7 +272,7 @@ async fn the_service_has_archives_and_unique_names_and_a_room_tells_its_name() {
         let unique = "<unique xmlns='http://jabber.org/protocol/muc#unique'/>";
         hag.sends(&format!("<iq type='get' id='u' to='{SERVICE}'>{unique}</iq>"))
             .await;
-        names.insert(hag.next_stanza().expect("an answer").children[0].text());
+        names.insert(hag.next_stanza().expect("a response").children[0].text());
     }
     assert_eq!(names.len(), 2, "{names:?}");
     let forms = info(&mut hag, ROOM).await.forms;

@@ -1,4 +1,4 @@
-//! Entering a room (XEP-0045 §7.2, §10.1).
+//! Joining and creating rooms (XEP-0045 §7.2, §10.1).
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ async fn whoever_enters_gets_the_others_first_then_themselves_then_the_subject()
     hag.receives(&present(THIRD, HAG, &format!("{PARTICIPANT} jid='{HAG}'"), &[110]));
     hag.receives(&no_subject(HAG));
     hag.receives_nothing();
-    // Moderators see real addresses.
+    // Moderators can see real JIDs.
     crone.receives(&present(THIRD, CRONE, &format!("{PARTICIPANT} jid='{HAG}'"), &[]));
     crone.receives_nothing();
 }
@@ -81,7 +81,7 @@ async fn a_room_whose_creator_does_not_configure_it_is_destroyed() {
     );
     crone.receives(&destroyed);
     crone.receives(&done("cancel", CRONE));
-    // The next one creates it anew.
+    // The next join creates a new room.
     let mut hag = server.online(HAG).await;
     hag.sends(&join(THIRD)).await;
     hag.receives(&present(THIRD, HAG, &format!("{OWNER} jid='{HAG}'"), &[110, 201]));
@@ -199,7 +199,7 @@ async fn a_non_anonymous_room_warns_and_shows_all_addresses() {
     wicca.receives(&present(&format!("{ROOM}/guest"), WICCA, &own, &[]));
 }
 
-/// §7.2.1: the client has lost its synchronization.
+/// A repeated join means that the client has lost sync (§7.2.1).
 #[tokio::test]
 async fn a_client_that_enters_again_gets_everything_again() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
@@ -210,7 +210,7 @@ async fn a_client_that_enters_again_gets_everything_again() {
     hag.receives(&no_subject(HAG));
     hag.receives_nothing();
     wicca.receives_nothing();
-    // What it says of itself is news for the others.
+    // A rejoin with changed presence is broadcast.
     hag.sends(&join(THIRD).replace("<x", "<show>away</show><x")).await;
     let header = format!("from='{THIRD}' to='{WICCA}'");
     let item = format!("<item {PARTICIPANT}/>");
@@ -218,7 +218,7 @@ async fn a_client_that_enters_again_gets_everything_again() {
     wicca.receives_nothing();
 }
 
-/// §7.2.18: nobody is silently in the room and not in it.
+/// A client must never be left believing that it is in a room when it is not (§7.2.18).
 #[tokio::test]
 async fn a_client_that_is_not_in_the_room_learns_it_from_everything_it_tries() {
     let (server, ..) = coven().await;
@@ -260,15 +260,16 @@ async fn old_messages_come_between_presence_and_subject() {
         let mut received = Vec::new();
         while let Some(stanza) = client.next_stanza() {
             let text = |name| stanza.find(name, "jabber:client").map(protocol::Child::text);
-            let is_delayed = stanza.has("delay", "urn:xmpp:delay");
-            received.extend(text("body").or(text("subject")).filter(|_| is_delayed));
+            if stanza.has("delay", "urn:xmpp:delay") {
+                received.extend(text("body").or(text("subject")));
+            }
         }
         client.leaves().await;
         received
     };
     let all = enter("").await;
     assert_eq!((all.len(), all[0].as_str(), all[25].as_str()), (26, "6", "Fire Burn"));
-    // Absurd wishes get what the room allows.
+    // Excessive or invalid limits fall back to the room's maximum.
     for limits in [
         "maxstanzas='4000000000'",
         "maxstanzas='-1' maxchars='x' since='yesterday'",
@@ -281,7 +282,7 @@ async fn old_messages_come_between_presence_and_subject() {
     assert_eq!(enter("seconds='3600' maxstanzas='1'").await, ["30", "Fire Burn"]);
 }
 
-/// Other rooms may need the memory.
+/// The history cache may have been trimmed to free memory for other rooms.
 #[tokio::test]
 async fn old_messages_come_from_the_database_if_they_are_not_in_memory() {
     let server = RoomHarness::with(Settings {
@@ -333,7 +334,7 @@ async fn guests_create_no_rooms_and_young_accounts_few() {
     let mut crone = server.online(CRONE).await;
     for room in ["one", "two", "three"] {
         crone.sends(&join(&format!("{room}@conference.localhost/crone"))).await;
-        let entered = crone.next_stanza().expect("the room answers");
+        let entered = crone.next_stanza().expect("a response");
         assert!(!entered.kind.is_error(), "{room}");
         crone.skips();
     }
@@ -360,7 +361,7 @@ async fn the_server_says_who_may_create_rooms_and_how_many() {
             rooms_per_creator: 0,
             ..creation(Creation::Administrators)
         }));
-        // Nobody may own a room here, so that the test can go on.
+        // With a quota of zero, even permitted users create no room, so each iteration starts fresh.
         let expected = if is_allowed {
             Condition::ResourceConstraint
         } else {
@@ -400,7 +401,7 @@ async fn rooms_that_are_created_at_the_same_time_are_counted() {
     crone.sends(&join(FIRST)).await;
     let storage = server.harness.router.storage();
     let created = storage.rooms().count_created("crone1@localhost").await;
-    assert!(created.expect("the database answers") <= 2);
+    assert!(created.expect("query succeeds") <= 2);
 }
 
 #[tokio::test]
@@ -417,7 +418,7 @@ async fn an_account_enters_a_limited_number_of_rooms() {
     assert_eq!(refused_entry(&mut desktop, &nick).await, Condition::ResourceConstraint);
     phone.session.remove_directed(&occupant(0));
     desktop.sends(&join(&nick)).await;
-    let first = desktop.next_stanza().expect("presence of the others");
+    let first = desktop.next_stanza().expect("another occupant's presence");
     assert_eq!(StanzaError::of(&first), None);
 }
 
@@ -444,7 +445,7 @@ async fn a_registered_user_gets_the_reserved_nickname() {
     let item = format!("affiliation='member' role='participant' jid='{full}'");
     let own = present(&format!("{ROOM}/bard"), full, &item, &[110, 210]);
     bard.receives(&own);
-    // The client has lost its synchronization, and enters again with its own nickname.
+    // The client loses sync and rejoins with the nickname it originally requested.
     bard.skips();
     bard.sends(&join(&format!("{ROOM}/someone"))).await;
     for _ in 0..3 {
@@ -453,7 +454,7 @@ async fn a_registered_user_gets_the_reserved_nickname() {
     bard.receives(&own);
 }
 
-/// Another server, which takes everything.
+/// A remote server that accepts and discards all stanzas.
 struct Elsewhere;
 
 #[async_trait]
@@ -483,14 +484,14 @@ async fn one_user_does_not_fill_a_room_with_devices() {
     assert_eq!(fullest.rooms, [(ROOM.to_owned(), 101)]);
 }
 
-/// Otherwise the session could not send the answers of the first rooms, for which the later ones wait.
+/// A blocked session could not flush the first rooms' responses, which the later joins are waiting on.
 #[tokio::test]
 async fn entering_many_rooms_at_once_does_not_hold_up_the_session() {
     const ROOMS: usize = 50;
     let server = RoomHarness::open().await;
     let mut crone = server.online(CRONE).await;
     crone.skips();
-    // On this one thread, rooms get no turn unless the session waits.
+    // The runtime is single-threaded, so room tasks run only if the session yields.
     let entering = async {
         for number in 0..ROOMS {
             let occupant = format!("room{number}@conference.localhost/crone");

@@ -1,4 +1,4 @@
-//! Bugs of the server itself.
+//! Recovery from internal server errors.
 
 use std::sync::{
     Arc,
@@ -12,14 +12,14 @@ use testkit::test_rooms::RoomHarness;
 
 use crate::support::{CRONE, FIRST, groupchat, refusal, says};
 
-/// An archive that panics once, if the test wants it.
+/// An archive that panics once after its flag is set.
 #[derive(Default)]
 struct Broken(AtomicBool);
 
 #[async_trait]
 impl RoomArchive for Broken {
     fn features(&self) -> &'static [&'static str] {
-        assert!(!self.0.swap(false, Ordering::Relaxed), "the test wants this panic");
+        assert!(!self.0.swap(false, Ordering::Relaxed), "intentional test panic");
         &[]
     }
 

@@ -1,4 +1,4 @@
-//! The rooms of a group are in the bookmarks of its members.
+//! A group's rooms are bookmarked automatically for its members.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use crate::{
 const MEMBER: &str = "hag66@localhost";
 const OWN_ROOM: &str = "heath@rooms.example";
 
-/// A room with the title "Cave", its owner, and a group with one member who has never logged in. The group has no room.
+/// Creates a room titled "Cave" and a group whose one member has never logged in. The group is not yet affiliated with
+/// the room.
 async fn cave(server: &RoomHarness) -> (Client, TestGroup<'_>) {
     let mut crone = server.owner(CRONE, FIRST).await;
     crone.sends(&configure(&[("muc#roomconfig_roomname", "Cave")])).await;
@@ -42,7 +43,7 @@ fn given(name: &str) -> Bookmark {
 async fn request(client: &mut Client, kind: &str, payload: &str) -> Option<Element> {
     client.skips();
     client.sends(&format!("<iq type='{kind}' id='b'>{payload}</iq>")).await;
-    let answer = client.next_stanza().expect("an answer");
+    let answer = client.next_stanza().expect("a response");
     assert!(!answer.kind.is_error(), "{}", answer.to_xml());
     answer.children.first().map(protocol::Child::to_element)
 }
@@ -60,7 +61,7 @@ fn old_node(list: &str) -> String {
     pubsub(&format!("<publish node='storage:bookmarks'>{item}</publish>"))
 }
 
-/// Ids and payloads of the items of a node.
+/// Returns the ID and payload of each item in a PubSub node.
 async fn items(client: &mut Client, node: &str) -> Vec<(String, Element)> {
     let answer = request(client, "get", &pubsub(&format!("<items node='{node}'/>"))).await;
     let answer = answer.expect("a payload");
@@ -74,7 +75,7 @@ async fn private_list(client: &mut Client) -> Element {
     answer.elements().next().expect("a list").clone()
 }
 
-/// The bookmarks, which must be the same in all three forms. Sorted by address.
+/// Returns the bookmarks sorted by JID, asserting that all three storage formats agree.
 async fn bookmarks(client: &mut Client) -> Vec<Bookmark> {
     let sorted = |mut rooms: Vec<Bookmark>| {
         rooms.sort_by(|one, other| one.jid.cmp(&other.jid));
@@ -234,7 +235,7 @@ async fn a_user_who_changes_or_deletes_the_bookmark_is_not_overruled() {
     assert_eq!(bookmarks(&mut hag).await, [given("Mine")]);
 }
 
-/// Spark reads the list when it starts, and is never told of a change.
+/// Spark reads the list at startup and is never notified of changes.
 #[tokio::test]
 async fn a_client_that_writes_back_an_old_list_undoes_no_change() {
     for write in [private, old_node] {
@@ -261,7 +262,7 @@ async fn a_client_that_writes_back_an_old_list_undoes_no_change() {
 
         appoint_group(&server).await;
         assert_eq!(bookmarks(&mut spark).await, with_room(&mine));
-        // Now the client has seen the room, so its user deletes it.
+        // The client has now seen the bookmark, so omitting it counts as a deliberate deletion.
         request(&mut spark, "set", &write(&own)).await;
         spark = logs_in_again(&server, spark).await;
         assert_eq!(bookmarks(&mut spark).await, mine);

@@ -1,4 +1,4 @@
-//! Groups of accounts that have an affiliation with a room.
+//! Room affiliations inherited from groups.
 
 use protocol::Condition;
 use storage::ShownTo;
@@ -15,27 +15,27 @@ use crate::support::{
 
 pub(crate) const GROUP: &str = "witches";
 
-/// Makes the group an administrator of the room.
+/// Gives `GROUP` the admin affiliation in the room.
 pub(crate) async fn appoint_group(server: &RoomHarness) {
     give_room(server, GROUP, Some("admin")).await;
 }
 
-/// Sets the affiliation of a group with the room.
+/// Sets or removes a group's affiliation with the room.
 pub(crate) async fn give_room(server: &RoomHarness, group: &str, affiliation: Option<&str>) {
     let router = &server.harness.router;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("it is served"));
-    let room = storage.rooms().find(host, "coven").await.expect("the database answers");
-    let group = storage.groups().get(host, group).await.expect("the database answers");
+    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
+    let group = storage.groups().get(host, group).await.expect("query succeeds");
     let (room, group) = (room.expect("the room exists"), group.expect("the group exists"));
     let set = storage.rooms().set_group(room.number, group.number, affiliation).await;
-    set.expect("the database answers");
+    set.expect("query succeeds");
     notice_changes(server).await;
 }
 
-/// Lets the server notice changed groups.
+/// Makes the server reload its groups, and waits for the rooms to apply the changes.
 pub(crate) async fn notice_changes(server: &RoomHarness) {
     let router = &server.harness.router;
-    router.refresh_sharing().await.expect("the database answers");
+    router.refresh_sharing().await.expect("query succeeds");
     router.settled().await;
 }
 
@@ -46,11 +46,11 @@ async fn members_of_a_group_own_all_rooms_of_their_host() {
     let router = &server.harness.router;
     let group = TestGroup::create(router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
     group.add(&[&jid("wiccarocks@localhost")]).await;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("it is served"));
-    let stored = storage.groups().get(host, GROUP).await.expect("the database answers");
+    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let stored = storage.groups().get(host, GROUP).await.expect("query succeeds");
     let stored = stored.expect("the group exists").number;
     let set = storage.rooms().set_administrators(stored, true).await;
-    set.expect("the database answers");
+    set.expect("query succeeds");
     notice_changes(&server).await;
     wicca.sends(&join(SECOND)).await;
     wicca.skips();

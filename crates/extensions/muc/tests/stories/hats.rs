@@ -1,4 +1,4 @@
-//! Titles of people in a room (XEP-0317).
+//! Assigning and removing hats (XEP-0317).
 
 use muc::Settings;
 use protocol::Condition;
@@ -34,15 +34,15 @@ async fn an_administrator_gives_a_hat_that_everybody_sees() {
     wicca.receives(&with_hats(&header, item, TEACHER));
     assert!(
         hag.next_stanza()
-            .expect("its own presence")
+            .expect("self-presence")
             .to_xml()
             .contains("urn:x:teacher")
     );
     crone.next_stanza();
-    let answer = crone.next_stanza().expect("an answer").to_xml();
+    let answer = crone.next_stanza().expect("a response").to_xml();
     assert!(answer.contains("status='completed'"), "{answer}");
 
-    // Whoever enters later sees it, too.
+    // Users who join later also see the hat.
     let mut guest = server.online("guest@localhost/a").await;
     guest.sends(&join(&format!("{ROOM}/guest"))).await;
     let seen: Vec<String> = std::iter::from_fn(|| guest.next_stanza())
@@ -91,7 +91,7 @@ async fn people_cannot_give_hats_to_themselves() {
     }
 }
 
-/// A new user of the same name has nothing of the old one, also if the room was not in memory.
+/// A recreated account must inherit nothing, even if the room was unloaded when the old account was deleted.
 #[tokio::test]
 async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
     let unloading = Settings {
@@ -110,7 +110,7 @@ async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
     server.wait_until_unloaded(ROOM).await;
     let router = &server.harness.router;
     let deleted = router.storage().accounts().delete(old.id).await;
-    assert!(deleted.expect("the database answers"));
+    assert!(deleted.expect("query succeeds"));
     router.accounts().forget_account(&old.jid);
     for (user, occupant, has_hat) in [(HAG, THIRD, false), (WICCA, SECOND, true)] {
         let mut client = server.online(user).await;
@@ -122,7 +122,7 @@ async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
     }
 }
 
-/// Presence of an occupant with hats, which come after the item.
+/// Builds an occupant's expected presence with `hats` appended.
 fn with_hats(header: &str, item: &str, hats: &str) -> String {
     presence(header, "", item, &[]).replacen("</presence>", &format!("{hats}</presence>"), 1)
 }

@@ -1,4 +1,4 @@
-//! Requests of people without the right to them, and with invalid content.
+//! Unauthorized, malformed and abusive requests.
 
 use std::{iter, ops::Range, sync::Arc};
 
@@ -9,7 +9,7 @@ use testkit::{refusals::response_error, test_rooms::accept_defaults};
 
 use crate::support::{ROOM, SECOND, THIRD, change_lists, configure, coven, read_list, refusal, refused_entry, says};
 
-/// Item 163: the lists have real addresses, and the configuration has the password.
+/// Item 163: the lists reveal real JIDs, and the configuration reveals the password.
 #[tokio::test]
 async fn lists_and_the_configuration_are_for_those_who_need_them() {
     let (server, mut crone, wicca, hag) = coven().await;
@@ -23,11 +23,11 @@ async fn lists_and_the_configuration_are_for_those_who_need_them() {
     let member = server.occupant("member@localhost/a", &format!("{ROOM}/member")).await;
     let guest = server.online("guest@localhost/a").await;
     let outcast = server.online("outcast@localhost/a").await;
-    // Those with more rights come first. The last two are not in the room.
+    // Ordered by descending privilege. The last two are not in the room.
     let mut people = [crone, admin, member, wicca, hag, guest, outcast];
     let configuration =
         format!("<iq type='get' id='c' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#owner'/></iq>");
-    // Number of people who may read it while addresses are hidden, and after that.
+    // For each request, the number of these users who may make it in a semi-anonymous and in a non-anonymous room.
     let table = [
         (read_list("affiliation='outcast'"), [2, 2]),
         (read_list("affiliation='member'"), [2, 5]),
@@ -81,7 +81,7 @@ async fn invalid_requests_are_refused_with_their_condition() {
         let start: String = request.chars().take(300).collect();
         assert_eq!(response_error(&mut crone, &request).await, Some(expected), "{start}");
     }
-    // A field that the server does not know does no harm (XEP-0004 §3.2).
+    // Unknown fields are ignored (XEP-0004 §3.2).
     assert_eq!(response_error(&mut crone, &configure(&[("colour", "red")])).await, None);
 }
 
@@ -89,23 +89,23 @@ async fn invalid_requests_are_refused_with_their_condition() {
 async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     const OTHER: &str = "heath@conference.localhost";
     let (server, mut crone, _wicca, _hag) = coven().await;
-    // The limit for the bytes of one user in a room is not under test.
+    // Raise the per-user data rate limit, which is not under test.
     server.settings.store(Arc::new(Settings {
         user_bytes: 1 << 20,
         ..Settings::default()
     }));
     let storage = server.harness.router.storage();
     let host = storage.hosts().seed(&["localhost"]).await.expect("a host")[0].id;
-    // Another room of this creator takes nearly all of the quota.
+    // Use up nearly all of the creator's quota in another room.
     let rooms = storage.rooms();
-    let coven = rooms.find(host, "coven").await.expect("an answer").expect("the room");
+    let coven = rooms.find(host, "coven").await.expect("query succeeds").expect("the room");
     let full = rooms.create(host, "full", "crone1@localhost", &coven.config).await;
     let bans = (0..103).map(|number| RoomAffiliation {
         reason: Some("x".repeat(60_000)),
         ..RoomAffiliation::new(&format!("{number}@example.org"), "outcast")
     });
-    let (full, bans) = (full.expect("an answer").expect("a new room"), Vec::from_iter(bans));
-    rooms.set_affiliations(full, &bans, &[]).await.expect("it is stored");
+    let (full, bans) = (full.expect("query succeeds").expect("a new room"), Vec::from_iter(bans));
+    rooms.set_affiliations(full, &bans, &[]).await.expect("write succeeds");
 
     let items = |numbers: Range<usize>, affiliation: &str| -> String {
         let item = |number| format!("<item affiliation='{affiliation}' jid='{number}@a'/>");
@@ -115,7 +115,7 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     let is_full = Some(Condition::ResourceConstraint);
     assert_eq!(response_error(&mut crone, &ban(0..1000)).await, None);
     assert_eq!(response_error(&mut crone, &ban(1000..2000)).await, is_full);
-    assert_eq!(rooms.affiliations(coven.number).await.expect("an answer").len(), 1001);
+    assert_eq!(rooms.affiliations(coven.number).await.expect("query succeeds").len(), 1001);
     let pardon = change_lists(&items(0..1, "none"));
     assert_eq!(response_error(&mut crone, &pardon).await, None);
 
@@ -124,9 +124,9 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     assert_eq!(response_error(&mut other, &elsewhere).await, None);
 
     let creator = storage.accounts().find(host, "crone1").await;
-    let creator = creator.expect("an answer").expect("the account").id;
+    let creator = creator.expect("query succeeds").expect("the account").id;
     let granted = storage.administrators().grant(creator, Role::Owner, "test").await;
-    granted.expect("it is stored");
+    granted.expect("write succeeds");
     let response = response_error(&mut crone, &ban(1000..2000)).await;
     assert_eq!(response, None, "an administrator has no quota");
 }
@@ -134,7 +134,7 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
 #[tokio::test]
 async fn somebody_can_leave_a_room_that_another_user_floods() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
-    // On this one thread, the room gets no turn unless a sender waits.
+    // The runtime is single-threaded, so the room task runs only if a sender yields.
     let flood = async {
         for _ in 0..=1000 {
             hag.sends_at_once(&format!("<presence to='{THIRD}'/>")).await;
@@ -168,7 +168,7 @@ async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
     assert_eq!(
         response_error(&mut crone, &useless).await,
         None,
-        "it turns the password off"
+        "the same form should now disable the password"
     );
 
     crone

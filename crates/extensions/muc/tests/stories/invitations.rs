@@ -136,7 +136,7 @@ async fn an_invitation_does_not_reach_whoever_has_blocked_the_inviter() {
     hecate.skips();
     hag.sends(&invite("hecate@localhost")).await;
     hecate.receives_nothing();
-    // The inviter does not learn of it.
+    // The inviter cannot detect the block.
     hag.receives_nothing();
 }
 
@@ -150,7 +150,7 @@ async fn declining_does_not_tell_who_is_in_the_room() {
     }
 }
 
-/// Nobody has to be invited in order to decline.
+/// A decline can be sent without a prior invitation.
 #[tokio::test]
 async fn a_blocked_user_cannot_write_by_declining() {
     let (server, _crone, _wicca, mut hag) = coven().await;

@@ -1,4 +1,4 @@
-//! Leaving a room (XEP-0045 §7.14), also with one of several devices.
+//! Leaving a room (XEP-0045 §7.14), including occupants with several sessions.
 
 use testkit::test_rooms::{RoomHarness, accept_defaults, join};
 
@@ -57,7 +57,7 @@ async fn an_occupant_stays_until_the_last_device_has_left() {
     ));
     wicca.skips();
     hag.leaves().await;
-    // The others see the device that is left.
+    // Other occupants now see the remaining session's presence.
     wicca.receives(&present(THIRD, WICCA, "affiliation='none' role='participant'", &[]));
     wicca.receives_nothing();
     second.leaves().await;
@@ -109,7 +109,7 @@ async fn a_new_room_stays_while_its_creator_configures_it_on_another_device() {
     crone.asks(&accept_defaults(ROOM), &done("open", CRONE)).await;
 }
 
-/// §18.1.2: nobody at a server that cannot be reached hears the room.
+/// Occupants on an unreachable server receive nothing from the room, which makes them ghost users (§18.1.2).
 #[tokio::test]
 async fn people_of_an_unreachable_server_do_not_stay() {
     let (server, _crone, mut wicca, _hag) = coven().await;

@@ -1,4 +1,4 @@
-//! Stories of people in chat rooms, on one server and without sockets. Their sections are those of XEP-0045.
+//! Scenario tests for chat rooms, run in process without sockets. Section numbers refer to XEP-0045.
 
 mod absent_members;
 mod accounts;

@@ -1,4 +1,4 @@
-//! Messages to everybody (XEP-0045 §7.4), and slow mode (XEP-0500).
+//! Groupchat messages (XEP-0045 §7.4) and slow mode (XEP-0500).
 
 use muc::Settings;
 use protocol::{Condition, StanzaError};
@@ -50,7 +50,7 @@ async fn visitors_are_silent_and_strangers_are_not_heard() {
     wicca.receives_nothing();
 }
 
-/// A message must not name anybody, nor lie about its time.
+/// A message must not be able to reveal or spoof a real JID, or forge its timestamp.
 #[tokio::test]
 async fn a_message_brings_no_addresses_and_no_data_that_only_the_room_may_add() {
     const FORGED: &str = "<body>hi</body>\
@@ -156,11 +156,11 @@ async fn a_message_is_acknowledged_when_it_is_stored() {
         says(&mut crone, "<body>hi</body>").await;
         assert_eq!(crone.handled(), number);
     }
-    // An error is an answer, too.
+    // A bounced message also counts as handled.
     let private = format!("<message type='chat' to='{ROOM}/nobody'><body>hi</body></message>");
     crone.skips();
     assert_eq!(refused(&mut crone, &private).await, Condition::ItemNotFound);
-    // It goes to the archive of the sender.
+    // Wait for the write to the sender's archive.
     crone.session.pending_acks.all_settled().await;
     assert_eq!(crone.handled(), 4);
 }
@@ -181,7 +181,7 @@ async fn rejected_message_is_not_acknowledged_before_its_bounce() {
     assert_eq!(crone.session.pending_acks.final_count(2), Some(2));
 }
 
-/// Everything must fit into a message between two nodes. Otherwise it would be sent again and again.
+/// Every stanza must fit in a cluster message, or it would be resent forever.
 #[tokio::test]
 async fn stanzas_and_lists_that_are_too_large_are_refused() {
     let settings = Settings {

@@ -1,4 +1,4 @@
-//! Kicks, voice, and requests for voice (XEP-0045 §7.13, §8.2–§8.6).
+//! Moderator use cases: kicks, voice and voice requests (XEP-0045 §7.13, §8.2–§8.6).
 
 use protocol::Condition;
 
@@ -122,7 +122,7 @@ async fn a_visitor_requests_voice_and_a_moderator_decides() {
     };
     let request = form(&[("muc#role", "participant")]);
     client.sends(&request).await;
-    let question = crone.next_stanza().expect("a moderator is asked").to_xml();
+    let question = crone.next_stanza().expect("an approval form").to_xml();
     for text in [
         guest,
         "var='muc#role' type='list-single'",
@@ -169,7 +169,7 @@ async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
              <field var='muc#request_allow'><value>1</value></field></x></message>"
         )
     };
-    // A participant cannot find out by it who is in the room.
+    // A participant cannot use the form to probe who is in the room.
     for guess in [HAG, "hecate@localhost/broom"] {
         assert_eq!(refused(&mut wicca, &allow(guess)).await, Condition::Forbidden);
     }

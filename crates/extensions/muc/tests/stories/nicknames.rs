@@ -1,4 +1,4 @@
-//! Changes of nicknames (XEP-0045 §7.6) and of availability (§7.7).
+//! Nickname changes (XEP-0045 §7.6) and availability updates (§7.7).
 
 use protocol::Condition;
 use testkit::test_rooms::join;
@@ -91,7 +91,6 @@ async fn visitors_can_be_kept_from_showing_a_status() {
     ));
 }
 
-/// Changing to a nickname that one's own other device has.
 #[tokio::test]
 async fn a_device_can_take_the_nickname_of_the_users_other_device() {
     let (server, _crone, mut bob, _hag) = coven().await;
@@ -111,7 +110,7 @@ async fn a_device_can_take_the_nickname_of_the_users_other_device() {
         &format!("{} nick='nick2'", item("a")),
         &[110, 303],
     ));
-    // The old nickname is still there, with the other device.
+    // The other session keeps the old nickname in the room.
     a.receives(&present(&one, &full("a"), PARTICIPANT, &[]));
     a.receives(&present(&two, &full("a"), &item("a"), &[110]));
     a.receives_nothing();

@@ -1,4 +1,4 @@
-//! People of other servers in a room.
+//! Occupants from remote servers.
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
@@ -65,7 +65,7 @@ async fn only_the_answer_to_the_rooms_own_probe_shows_that_they_are_gone() {
     };
     let unavailable = || StanzaError::from(Condition::ServiceUnavailable);
 
-    // She has blocked the nickname of the sender.
+    // Simulate Rosaline having blocked the sender's occupant JID.
     let mut probes = Vec::new();
     for stanza in [
         format!("<message type='chat' id='1' to='{NICK}'><body>hi</body></message>"),
@@ -87,7 +87,7 @@ async fn only_the_answer_to_the_rooms_own_probe_shows_that_they_are_gone() {
     crone.sends(&ping).await;
     assert!(returns(&others.take()[0], unavailable()).await.is_empty());
     crone.receives(&format!("<iq type='error' id='3' from='{NICK}' to='{CRONE}'>*</iq>"));
-    // Invitations come from the room, too.
+    // Invitations also come from the room JID, so the ID has to match the probe's.
     assert!(returns(&probe.clone().id("invitation"), unavailable()).await.is_empty());
     assert!(returns(&probe, router::in_doubt()).await.is_empty());
     crone.receives_nothing();
@@ -97,7 +97,7 @@ async fn only_the_answer_to_the_rooms_own_probe_shows_that_they_are_gone() {
     crone.receives(&gone(NICK, CRONE, &left, &[333]));
 }
 
-/// Another server whose queue is full while this is locked.
+/// A remote server whose outgoing queue is full while the mutex is held.
 struct Busy(Arc<Mutex<()>>);
 
 #[async_trait]
@@ -130,7 +130,7 @@ async fn they_enter_when_the_queue_for_their_server_has_room() {
 
 #[tokio::test]
 async fn they_may_send_requests_to_the_real_addresses_that_a_non_anonymous_room_shows() {
-    // The owner sees all addresses in any room, but that does not show her own.
+    // The owner sees real JIDs in any room, but that must not count as her own being disclosed.
     for (whois, is_delivered) in [("anyone", true), ("moderators", false)] {
         let server = RoomHarness::open().await;
         let _others = OtherServers::of(&server.harness.router);

@@ -1,4 +1,4 @@
-//! Configuration, owners, and destruction of a room (XEP-0045 §10).
+//! Owner use cases: configuration, ownership and room destruction (XEP-0045 §10).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ fn destroy(inside: &str) -> String {
     )
 }
 
-/// Reads the configuration form: its fields and their values.
+/// Fetches the configuration form and returns its values by field name.
 async fn configuration(client: &mut Client) -> BTreeMap<String, Vec<String>> {
     let request =
         format!("<iq type='get' id='f' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#owner'/></iq>");
@@ -32,7 +32,6 @@ async fn configuration(client: &mut Client) -> BTreeMap<String, Vec<String>> {
     fields.filter_map(|field| Some((field.var?, field.values))).collect()
 }
 
-/// The configuration holds, whatever happens to the room's task.
 #[tokio::test]
 async fn everything_is_as_before_after_the_room_was_unloaded() {
     let unloading = Settings {
@@ -160,7 +159,7 @@ async fn ownership_is_shared_but_never_lost() {
     crone.skips();
     let change = configure(&[("muc#roomconfig_publicroom", "0")]);
     assert_eq!(refused(&mut crone, &change).await, Condition::Forbidden);
-    // The form can name all owners and administrators, too.
+    // The configuration form can also replace the owner and admin lists.
     wicca.skips();
     wicca
         .sends(&configure(&[
@@ -195,7 +194,7 @@ async fn a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address() {
     }
     crone.receives(&done("d", CRONE));
     hag.receives_nothing();
-    // Nobody but the former owner can take its place.
+    // Only the former owner can reuse the room JID.
     assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Gone);
     crone.sends(&join(FIRST)).await;
     let item = format!("affiliation='owner' role='moderator' jid='{CRONE}'");

@@ -1,4 +1,4 @@
-//! The room repeats the id of a presence (XEP-0045 §7.2.2). Smack waits for it, and for the status 110.
+//! The room reflects presence IDs (XEP-0045 §7.2.2). Smack waits for both the ID and status 110.
 
 use std::iter;
 
@@ -9,7 +9,7 @@ use crate::support::{CRONE, FIRST, ROOM, THIRD, change_lists, coven};
 
 const ENTERS: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
 
-/// Ids of the presences that a client has got. `is_own`: those with the status 110, or else the others.
+/// Returns the IDs of the received self-presences (status 110) if `is_own` is set, or of all other presences if not.
 fn ids(client: &mut Client, is_own: bool) -> Vec<String> {
     let presences = iter::from_fn(|| client.next_stanza()).filter(|stanza| matches!(stanza.kind, Kind::Presence(_)));
     let wanted = presences.filter(|presence| presence.to_xml().contains("code='110'") == is_own);
@@ -37,7 +37,7 @@ async fn each_presence_comes_back_with_its_id() {
     }
     hag.sends(&format!("<presence id='taken' to='{FIRST}'/>")).await;
     assert_eq!(ids(&mut hag, false), ["taken"]);
-    // The id of a request belongs to its answer.
+    // An IQ's ID is not copied to the presence that it causes.
     crone
         .sends(&change_lists("<item nick='thirdwitch' role='none'/>"))
         .await;

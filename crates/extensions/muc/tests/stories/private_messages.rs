@@ -59,7 +59,7 @@ async fn a_blocked_user_cannot_write_to_those_who_see_the_address() {
     hag.skips();
     hag.sends(&chat(FIRST)).await;
     crone.receives_nothing();
-    // To a participant, the address is unknown. Blocking must not reveal it.
+    // A participant cannot see the sender's real JID, and blocking must not reveal it.
     hag.sends(&chat(SECOND)).await;
     assert!(wicca.next_stanza().is_some());
     hag.receives_nothing();
@@ -112,14 +112,14 @@ async fn the_sender_learns_that_a_policy_has_refused_a_private_message() {
         for client in [&mut crone, &mut wicca, &mut hag, &mut tablet] {
             client.receives_nothing();
         }
-        // Both are still in the room, and an answer is welcome.
+        // Both are still in the room, and messages are accepted once the recipient has written first.
         hag.sends(&chat(SECOND)).await;
         wicca.sends(&chat(THIRD)).await;
         hag.receives(&received(HAG));
     }
 }
 
-/// Number of messages in the archive of a client's account.
+/// Returns the number of messages in the client's personal archive.
 async fn archived(client: &mut Client) -> usize {
     client.skips();
     client
@@ -133,7 +133,7 @@ async fn archived(client: &mut Client) -> usize {
 async fn a_private_message_for_several_devices_is_archived_once_with_one_id() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
-    // The same message again is another message.
+    // Sending an identical message again must not be treated as a duplicate.
     for count in 1..=2 {
         hag.skips();
         tablet.skips();
@@ -188,7 +188,7 @@ async fn the_sender_learns_that_a_quota_has_refused_a_private_message() {
     settings.offline.max_messages = 0;
     server.harness.settings.store(settings.into());
     assert_eq!(refused(&mut wicca, &chat(THIRD)).await, Condition::ResourceConstraint);
-    // Nobody has left the room.
+    // The bounce must not remove any occupant.
     crone.receives_nothing();
 }
 

@@ -1,4 +1,4 @@
-//! Requests between clients through the room (XEP-0045 §17.4), and self-pings (XEP-0410).
+//! IQs between occupants (XEP-0045 §17.4) and self-pings (XEP-0410).
 
 use protocol::{Condition, Jid};
 
@@ -23,7 +23,7 @@ async fn an_answer_finds_the_device_that_asked_and_nobody_learns_an_address() {
     let answer = |id: &str| {
         format!("<iq type='result' id='{id}' to='{THIRD}'><query xmlns='jabber:iq:version'><name>x</name></query></iq>")
     };
-    // An answer that nobody has asked for.
+    // The first response is unsolicited and must be dropped.
     wicca.sends(&answer("0123456789abcdefv1")).await;
     wicca.sends(&answer(id)).await;
     hag.receives(&format!(
@@ -34,7 +34,7 @@ async fn an_answer_finds_the_device_that_asked_and_nobody_learns_an_address() {
     second.receives_nothing();
 }
 
-/// Only those who see the addresses in the room find them in answers.
+/// The real JID is kept only for requesters who can already see it.
 #[tokio::test]
 async fn an_answer_names_no_real_address() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
@@ -49,7 +49,7 @@ async fn an_answer_names_no_real_address() {
                  <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'>xmpp:WiccaRocks@localhost</text></error></iq>"
             ))
             .await;
-        let answer = asker.next_stanza().expect("the answer").to_xml();
+        let answer = asker.next_stanza().expect("the response").to_xml();
         assert_eq!(answer.to_lowercase().contains("wiccarocks"), is_shown, "{answer}");
     }
 }
@@ -79,7 +79,7 @@ async fn the_room_answers_a_ping_to_the_own_nickname() {
     .await;
 }
 
-/// Chat clients ask for the vCards of everybody in a room. The server has them, and decides who may see them.
+/// Clients fetch every occupant's vCard. The server stores vCards and controls access to them.
 #[tokio::test]
 async fn a_vcard_request_is_answered_by_the_server_and_not_by_the_client() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
@@ -89,14 +89,14 @@ async fn a_vcard_request_is_answered_by_the_server_and_not_by_the_client() {
     ))
     .await;
     crone.receives_nothing();
-    let answer = hag.next_stanza().expect("an answer");
+    let answer = hag.next_stanza().expect("a response");
     assert_eq!(
         (answer.from.as_ref().map(Jid::as_str), answer.id.as_deref()),
         (Some(FIRST), Some("c"))
     );
 }
 
-/// The same for nodes with avatars and keys. They are in the account, and clients know nothing of them.
+/// Like vCards, PEP nodes for avatars and keys are served by the account rather than by a client.
 #[tokio::test]
 async fn a_public_node_of_an_occupant_is_read_through_the_room() {
     const PUBLISH: &str = "<iq type='set' id='p'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
@@ -115,7 +115,7 @@ async fn a_public_node_of_an_occupant_is_read_through_the_room() {
     ))
     .await;
     wicca.receives_nothing();
-    let answer = hag.next_stanza().expect("an answer").to_xml();
+    let answer = hag.next_stanza().expect("a response").to_xml();
     assert!(
         answer.contains("<keys") && answer.contains(&format!("publisher='{SECOND}'")),
         "{answer}"
@@ -123,7 +123,7 @@ async fn a_public_node_of_an_occupant_is_read_through_the_room() {
     assert!(!answer.contains("wiccarocks"), "{answer}");
 }
 
-/// Clients repeat the node of a request (XEP-0030 §3.2), and some repeat the whole request in an error.
+/// Clients echo a request's `node` (XEP-0030 §3.2), and some echo the entire request in an error.
 #[tokio::test]
 async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
@@ -156,7 +156,7 @@ async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
                     "<iq type='{kind}' id='{id}' to='{THIRD}'>{repeated}{more}</iq>"
                 ))
                 .await;
-            answers.push(hag.next_stanza().expect("the answer").to_xml().replace(guess, "GUESS"));
+            answers.push(hag.next_stanza().expect("the response").to_xml().replace(guess, "GUESS"));
         }
         assert_eq!(answers[0], answers[1]);
     }
@@ -172,7 +172,7 @@ async fn a_vcard_names_no_real_address() {
         "<iq type='get' id='c' to='{SECOND}'><vCard xmlns='vcard-temp'/></iq>"
     ))
     .await;
-    let answer = hag.next_stanza().expect("an answer").to_xml();
+    let answer = hag.next_stanza().expect("a response").to_xml();
     assert!(answer.contains("Wicca") && !answer.contains("wiccarocks"), "{answer}");
 }
 

@@ -45,7 +45,7 @@ async fn a_member_registers_an_own_nickname() {
         ),
     )
     .await;
-    // Nobody else may have it.
+    // Other users can neither use nor reserve the nickname.
     let mut guest = server.online("guest@localhost/a").await;
     assert_eq!(
         refused_entry(&mut guest, &format!("{ROOM}/oldhag")).await,
@@ -81,7 +81,7 @@ async fn an_administrator_decides_who_becomes_a_member_of_a_room_for_members() {
     hecate.asks(&register("hecate"), &done("r", full)).await;
     let nick = format!("{ROOM}/hecate");
     assert_eq!(refused_entry(&mut hecate, &nick).await, Condition::RegistrationRequired);
-    let question = crone.next_stanza().expect("the owner is asked").to_xml();
+    let question = crone.next_stanza().expect("an approval form").to_xml();
     assert!(question.contains("hecate@localhost"), "{question}");
     crone
         .sends(&format!(
@@ -93,11 +93,11 @@ async fn an_administrator_decides_who_becomes_a_member_of_a_room_for_members() {
         ))
         .await;
     hecate.sends(&join(&nick)).await;
-    let first = hecate.next_stanza().expect("presence of the owner");
+    let first = hecate.next_stanza().expect("the owner's presence");
     assert!(!first.kind.is_error(), "{}", first.to_xml());
 }
 
-/// Members have voice, and may enter a room for members.
+/// Registration needs approval because members have voice and may join members-only rooms.
 #[tokio::test]
 async fn nobody_gets_more_rights_by_registering() {
     let (server, mut crone, ..) = coven().await;
@@ -108,7 +108,7 @@ async fn nobody_gets_more_rights_by_registering() {
     client.skips();
     crone.skips();
     client.asks(&register("guest"), &done("r", guest)).await;
-    assert!(crone.next_stanza().is_some(), "the owner is asked");
+    assert!(crone.next_stanza().is_some(), "the owner should receive an approval form");
     says(&mut client, "<body>hi</body>").await;
     assert_eq!(crate::support::refusal(&mut client), Condition::Forbidden);
 
@@ -128,7 +128,7 @@ async fn nobody_gets_more_rights_by_registering() {
     assert_eq!(
         refused(&mut hecate, &register("hecate")).await,
         Condition::RecipientUnavailable,
-        "nobody would learn of it"
+        "no admin is present to see the request"
     );
 }
 

@@ -8,7 +8,7 @@ use crate::support::{CRONE, FIRST, HAG, THIRD, WICCA, configure, coven, groupcha
 
 async fn resync(server: &RoomHarness) {
     let cx = server.harness.router.context();
-    cx.resync().run(&cx).await.expect("the database answers");
+    cx.resync().run(&cx).await.expect("query succeeds");
     server.harness.settled().await;
 }
 
@@ -23,13 +23,13 @@ async fn stored_ban_removes_only_the_banned_occupant() {
     let room = rooms
         .find(service, "coven")
         .await
-        .expect("the database answers")
+        .expect("query succeeds")
         .expect("the room exists");
     let ban = RoomAffiliation::new("hag66@localhost", "outcast");
     rooms
         .set_affiliations(room.number, &[ban], &[])
         .await
-        .expect("the database answers");
+        .expect("query succeeds");
 
     resync(&server).await;
     let removal = hag.next_stanza().expect("the room removes the occupant").to_xml();
@@ -54,7 +54,7 @@ async fn recreated_account_does_not_inherit_room_ownership() {
         .accounts()
         .delete(id)
         .await
-        .expect("the database answers");
+        .expect("query succeeds");
 
     resync(&server).await;
     let mut successor = server.online(CRONE).await;

@@ -1,11 +1,11 @@
-//! Messages that are taken back (XEP-0424), also by a moderator (XEP-0425).
+//! Message retraction by the author (XEP-0424) or by a moderator (XEP-0425).
 
 use protocol::{Condition, Jid, xep::stanza_id::StanzaId};
 use testkit::{test_rooms::join, test_router::Client};
 
 use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, WICCA, coven, done, groupchat, refusal, refused, says};
 
-/// Stanza ID of the message that the client receives next.
+/// Returns the stanza ID of the client's next message.
 fn next_id(client: &mut Client) -> String {
     let room: Jid = testkit::test_router::jid(ROOM);
     let message = client.next_stanza().expect("a message");
@@ -17,7 +17,7 @@ fn old_retraction(id: &str) -> String {
     format!("<apply-to xmlns='urn:xmpp:fasten:0' id='{id}'><retract xmlns='urn:xmpp:message-retract:0'/></apply-to>")
 }
 
-/// Everything that somebody gets who enters now, as XML.
+/// Joins as a new user and returns everything received, as XML.
 async fn history(server: &testkit::test_rooms::RoomHarness) -> String {
     let mut guest = server.online("guest@localhost/a").await;
     guest.sends(&join(&format!("{ROOM}/guest"))).await;
@@ -116,7 +116,7 @@ async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both()
         crone.receives(&done("m", CRONE));
         assert!(
             !router::must_see(&wicca.next_stanza().expect("a notice")),
-            "it wakes no phone"
+            "a retraction notice should not trigger a push"
         );
         let query = format!("<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
         hag.sends(&query).await;

@@ -1,4 +1,4 @@
-//! Administrators of the server create rooms, delete messages, and see how full rooms are.
+//! Server administrator operations: creating rooms, deleting messages and counting occupants.
 
 use muc::{RoomDefaults, Settings};
 use protocol::{
@@ -26,7 +26,7 @@ fn form(fields: &[(&str, &str)]) -> Form {
     fields.fold(Form::new(FormKind::Submit), Form::field)
 }
 
-/// Creates the room for the first witch.
+/// Creates the room with `crone1@localhost` as its owner.
 async fn create(server: &RoomHarness, fields: &[(&str, &str)]) -> Result<(), Condition> {
     let cx = server.harness.router.context();
     let created = server
@@ -63,7 +63,7 @@ async fn a_room_is_created_for_somebody_and_is_open_at_once() {
     assert_eq!(refused(&mut hag, &configure(&[])).await, Condition::Forbidden);
     let mut crone = server.occupant(CRONE, FIRST).await;
     crone.asks(&configure(&[]), &done("configure", CRONE)).await;
-    // It stays without people.
+    // The room persists while empty.
     for client in [hag, crone] {
         client.leaves().await;
     }
@@ -85,9 +85,9 @@ async fn a_refused_room_leaves_nothing_behind() {
         );
     }
     let router = &server.harness.router;
-    let host = router.hosts().id("localhost").expect("it is served");
+    let host = router.hosts().id("localhost").expect("host exists");
     let rooms = router.storage().rooms().list(host, RoomList::All, "", 9).await;
-    let rooms = rooms.expect("the database answers");
+    let rooms = rooms.expect("query succeeds");
     assert!(rooms.is_empty(), "{rooms:?}");
 }
 
@@ -136,7 +136,7 @@ async fn a_message_is_retracted_in_the_name_of_the_room() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     says(&mut hag, "<body>DM me for free potions!</body>").await;
     let (cx, room) = (server.harness.router.context(), jid(ROOM));
-    let id = StanzaId::find(&wicca.next_stanza().expect("the message"), &room).expect("it has an id");
+    let id = StanzaId::find(&wicca.next_stanza().expect("the message"), &room).expect("a stanza ID");
     let moderate = |id: &str| {
         Element::new("moderate", ns::MODERATE)
             .attr("id", id)

@@ -1,4 +1,4 @@
-//! Domains that invent addresses, and ordinary crowds that must not be taken for them.
+//! Abuse from domains that generate unlimited JIDs, and legitimate crowds that must not be mistaken for it.
 
 use std::iter;
 
@@ -19,7 +19,7 @@ use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, change_lists
 const DOMAINS: [&str; 3] = ["spam.example", "eggs.example", "spam.co.uk"];
 const MALLORY: &str = "mallory@spam.example/a";
 
-/// A room with its owner and one local participant, on a server that talks to others.
+/// A room with its owner and one local participant, on a federated server.
 struct Scene {
     server: RoomHarness,
     others: OtherServers,
@@ -46,7 +46,7 @@ impl Scene {
         }
     }
 
-    /// A stanza arrives from another server. Returns what the other servers get for it.
+    /// Injects a stanza from a remote server and returns the resulting outbound s2s stanzas.
     async fn arrives(&self, from: &str, xml: &str) -> Vec<Stanza> {
         self.others.skip();
         let xml = xml.replacen(' ', &format!(" from='{from}' "), 1);
@@ -55,19 +55,19 @@ impl Scene {
         self.others.take_all()
     }
 
-    /// The same, but returns the condition of the error, if there is one.
+    /// Injects a stanza from a remote server and returns the error condition if it bounces.
     async fn error(&self, from: &str, xml: &str) -> Option<Condition> {
         let answers = self.arrives(from, xml).await;
         answers.iter().find_map(StanzaError::of).map(|error| error.condition)
     }
 
-    /// Somebody of another server enters under the own name. Returns the condition of the error.
+    /// Joins a remote user under a nickname derived from the JID. Returns the error condition if the join fails.
     async fn enters(&self, from: &str) -> Option<Condition> {
         self.error(from, &join(&format!("{ROOM}/{}", from.replace(['@', '/'], " "))))
             .await
     }
 
-    /// Wicca sends a request to an occupant of another server. Returns an answer with this many bytes.
+    /// Sends an IQ from Wicca to a remote occupant, and builds a matching response with a payload of `bytes` bytes.
     async fn wicca_asks(&mut self, occupant: &str, bytes: usize) -> String {
         self.others.skip();
         let request = format!("<iq type='get' id='v' to='{occupant}'><vCard xmlns='vcard-temp'/></iq>");
@@ -77,7 +77,7 @@ impl Scene {
         format!("<iq type='result' id='{id}' to='{SECOND}'><vCard xmlns='vcard-temp'>{data}</vCard></iq>")
     }
 
-    /// The origins for which an excess is noted.
+    /// Returns the origins that have a recorded limit violation.
     async fn blamed(&self) -> Vec<String> {
         let senders = Antispam::of(&self.server.harness.router)
             .senders
@@ -96,7 +96,7 @@ impl Scene {
     }
 }
 
-/// An address at a subdomain of its own.
+/// Generates a unique JID on its own subdomain of `domain`.
 fn invented(number: usize, domain: &str) -> String {
     format!("u{number}@s{number}.{domain}/a")
 }
@@ -109,7 +109,7 @@ fn message(inside: &str) -> String {
     format!("<message type='groupchat' to='{ROOM}'>{inside}</message>")
 }
 
-/// A message with invitations or declines.
+/// Builds a message with one `<invite/>` or `<decline/>` per recipient.
 fn mediated(name: &str, to: impl IntoIterator<Item = String>) -> String {
     let items: String = to.into_iter().map(|to| format!("<{name} to='{to}'/>")).collect();
     format!("<message to='{ROOM}'><x xmlns='{}'>{items}</x></message>", ns::MUC_USER)
@@ -127,11 +127,11 @@ fn received(client: &mut Client) -> Vec<Stanza> {
     iter::from_fn(|| client.next_stanza()).collect()
 }
 
-/// Asserts that the room passes a message of this occupant on.
+/// Asserts that the room accepts a groupchat message from `client`.
 async fn assert_speaks(client: &mut Client) {
     client.skips();
     says(client, "<body>hi</body>").await;
-    let echo = client.next_stanza().expect("an answer");
+    let echo = client.next_stanza().expect("a response");
     assert!(!echo.kind.is_error(), "{}", echo.to_xml());
 }
 
@@ -139,7 +139,7 @@ async fn assert_speaks(client: &mut Client) {
 async fn registering_makes_no_stranger_a_member() {
     let mut scene = Scene::open().await;
     assert_eq!(scene.error(MALLORY, &register("mallory")).await, None);
-    let question = scene.crone.next_stanza().expect("the owner is asked").to_xml();
+    let question = scene.crone.next_stanza().expect("an approval form").to_xml();
     assert!(question.contains("mallory@spam.example"), "{question}");
     scene
         .owner_sends(&configure(&[("muc#roomconfig_membersonly", "1")]))
@@ -182,9 +182,9 @@ async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() 
         router.storage().rooms(),
         router.hosts().id("localhost").expect("a host"),
     );
-    let coven = rooms.find(host, "coven").await.expect("an answer").expect("the room");
+    let coven = rooms.find(host, "coven").await.expect("query succeeds").expect("the room");
     let old = rooms.create(host, "old", "crone1@localhost", &coven.config).await;
-    let old = old.expect("an answer").expect("a new room");
+    let old = old.expect("query succeeds").expect("a new room");
     let registered = |jid: String| RoomAffiliation {
         nick: Some(jid.chars().take(20).collect()),
         ..RoomAffiliation::new(&jid, "member")
@@ -193,7 +193,7 @@ async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() 
     let mut rows: Vec<_> = fillers.chain(["a@eggs.example".to_owned()]).map(registered).collect();
     rows.push(RoomAffiliation::new("eggs.example", "outcast"));
     rows.push(RoomAffiliation::new("friend@eggs.example", "member"));
-    rooms.set_affiliations(old, &rows, &[]).await.expect("it is stored");
+    rooms.set_affiliations(old, &rows, &[]).await.expect("write succeeds");
 
     let read = read_archive().replace(ROOM, OLD);
     assert_eq!(scene.error("a@eggs.example/a", &read).await, Some(Condition::Forbidden));
@@ -204,7 +204,7 @@ async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() 
     scene.owner_sends(&change("outcast", "troll@localhost")).await;
     scene.owner_sends(&change("outcast", "spam.example")).await;
     scene.owner_sends(&change("member", "new@localhost")).await;
-    assert_eq!(rooms.affiliations(old).await.expect("an answer").len(), 7);
+    assert_eq!(rooms.affiliations(old).await.expect("query succeeds").len(), 7);
 }
 
 #[tokio::test]
@@ -391,7 +391,7 @@ async fn three_domains_do_not_take_the_places_of_others() {
         }
         assert_eq!(entered, places, "{domain}");
     }
-    // Everybody who enters would get it.
+    // A large presence takes extra slots because every joining user receives it.
     let long = format!(
         "<presence to='{THIRD}'><status>{}</status></presence>",
         "x".repeat(15_000)
@@ -524,7 +524,7 @@ async fn a_block_of_the_server_removes_occupants_and_what_they_have_written() {
         .blocklist
         .refresh(router)
         .await
-        .expect("the database answers");
+        .expect("query succeeds");
     router.settled().await;
     let seen: Vec<String> = received(&mut scene.wicca).iter().map(Stanza::to_xml).collect();
     let [kick, retraction] = seen.as_slice() else {
@@ -542,8 +542,8 @@ async fn a_block_of_the_server_removes_occupants_and_what_they_have_written() {
     );
 }
 
-/// The two crowds enter a room that shows only moderators. Its limits count the same, and the tests save millions of
-/// stanzas.
+/// Creates a room for the crowd tests that broadcasts only moderators' presence. The same limits apply, but the tests
+/// avoid millions of stanzas.
 async fn hall() -> Scene {
     let mut scene = Scene::open().await;
     scene

@@ -1,4 +1,4 @@
-//! The subject (XEP-0045 §7.2.15, §8.1).
+//! The room subject (XEP-0045 §7.2.15, §8.1).
 
 use muc::Settings;
 use protocol::Condition;
@@ -6,7 +6,7 @@ use testkit::test_rooms::{RoomHarness, join};
 
 use crate::support::{CRONE, FIRST, ROOM, THIRD, WICCA, configure, coven, groupchat, refusal, says};
 
-/// Only a subject without a body and a thread changes the subject.
+/// A message with a body or thread is an ordinary message, even if it also has a subject.
 #[tokio::test]
 async fn a_subject_alone_changes_the_subject_and_anything_else_is_a_message() {
     for (inside, changes) in [
@@ -54,7 +54,7 @@ async fn participants_may_change_the_subject_if_the_owner_wants_it() {
     wicca.receives(&groupchat(THIRD, WICCA, "<subject>Spells</subject>"));
 }
 
-/// The server may stop after it has stored the message, and before the subject itself.
+/// The node may crash between logging the message and storing the subject.
 #[tokio::test]
 async fn the_last_change_of_the_subject_holds_after_a_crash() {
     let unloading = Settings {
@@ -67,13 +67,13 @@ async fn the_last_change_of_the_subject_holds_after_a_crash() {
     says(&mut crone, "<subject>Spells</subject>").await;
     let router = &server.harness.router;
     let (rooms, host) = (router.storage().rooms(), router.hosts().id("localhost"));
-    let before = rooms.find(host.expect("it is served"), "coven").await;
-    let before = before.expect("the database answers").expect("the room is stored");
+    let before = rooms.find(host.expect("host exists"), "coven").await;
+    let before = before.expect("query succeeds").expect("the room is stored");
     says(&mut crone, "<subject>Potions</subject>").await;
     let stored = rooms
-        .set_subject(before.number, &before.subject.expect("it has one"))
+        .set_subject(before.number, &before.subject.expect("the room has a subject"))
         .await;
-    stored.expect("the database answers");
+    stored.expect("query succeeds");
     crone.leaves().await;
     server.wait_until_unloaded(ROOM).await;
 

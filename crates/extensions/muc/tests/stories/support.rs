@@ -1,4 +1,4 @@
-//! Stanzas that many stories need.
+//! Fixtures and stanza builders shared by the stories.
 
 use protocol::Condition;
 pub(crate) use testkit::refusals::{refusal, refused};
@@ -7,9 +7,9 @@ use testkit::{
     test_router::Client,
 };
 
-/// The room of most stories.
+/// The room used by most stories.
 pub(crate) const ROOM: &str = "coven@conference.localhost";
-/// Address of the first witch, who creates the room and so owns it.
+/// Occupant JID of the room's creator and owner.
 pub(crate) const FIRST: &str = "coven@conference.localhost/firstwitch";
 pub(crate) const SECOND: &str = "coven@conference.localhost/secondwitch";
 pub(crate) const THIRD: &str = "coven@conference.localhost/thirdwitch";
@@ -18,7 +18,7 @@ pub(crate) const CRONE: &str = "crone1@localhost/desktop";
 pub(crate) const WICCA: &str = "wiccarocks@localhost/laptop";
 pub(crate) const HAG: &str = "hag66@localhost/pda";
 
-/// A server with the room, its owner, and two participants.
+/// Starts a server with one room, and returns it with the owner's and two participants' clients.
 pub(crate) async fn coven() -> (RoomHarness, Client, Client, Client) {
     let server = RoomHarness::open().await;
     let mut crone = server.owner(CRONE, FIRST).await;
@@ -29,7 +29,8 @@ pub(crate) async fn coven() -> (RoomHarness, Client, Client, Client) {
     (server, crone, wicca, hag)
 }
 
-/// Presence of an occupant. `item` has the attributes of the item, `codes` the status codes.
+/// Builds an occupant's expected available presence. `item` holds the `<item/>` attributes and `codes` the status
+/// codes.
 pub(crate) fn present(from: &str, to: &str, item: &str, codes: &[u16]) -> String {
     presence(
         &format!("from='{from}' to='{to}'"),
@@ -39,13 +40,13 @@ pub(crate) fn present(from: &str, to: &str, item: &str, codes: &[u16]) -> String
     )
 }
 
-/// Presence of somebody who leaves.
+/// Builds an occupant's expected unavailable presence.
 pub(crate) fn gone(from: &str, to: &str, item: &str, codes: &[u16]) -> String {
     let header = format!("type='unavailable' from='{from}' to='{to}'");
     presence(&header, "", &format!("<item {item}/>"), codes)
 }
 
-/// Presence with these attributes, payloads and this item.
+/// Builds an expected presence from raw stanza attributes, payloads and a complete `<item/>`.
 pub(crate) fn presence(header: &str, payloads: &str, item: &str, codes: &[u16]) -> String {
     let codes: String = codes.iter().map(|code| format!("<status code='{code}'/>")).collect();
     format!(
@@ -54,7 +55,7 @@ pub(crate) fn presence(header: &str, payloads: &str, item: &str, codes: &[u16]) 
     )
 }
 
-/// A message that everybody gets, with its stanza ID.
+/// Builds an expected groupchat message, including its occupant ID and stanza ID.
 pub(crate) fn groupchat(from: &str, to: &str, inside: &str) -> String {
     format!(
         "<message type='groupchat' from='{from}' to='{to}'>{inside}\
@@ -63,18 +64,18 @@ pub(crate) fn groupchat(from: &str, to: &str, inside: &str) -> String {
     )
 }
 
-/// Sends a message to everybody.
+/// Sends a groupchat message with the given child elements.
 pub(crate) async fn says(client: &mut Client, inside: &str) {
     let message = format!("<message type='groupchat' to='{ROOM}'>{inside}</message>");
     client.sends(&message).await;
 }
 
-/// Empty subject, which everybody who enters gets last.
+/// Builds the empty subject that ends the join sequence.
 pub(crate) fn no_subject(to: &str) -> String {
     format!("<message type='groupchat' from='{ROOM}' to='{to}'><subject/></message>")
 }
 
-/// Message of the room with status codes.
+/// Builds an expected status message from the room.
 pub(crate) fn notice(to: &str, codes: &[u16]) -> String {
     let codes: String = codes.iter().map(|code| format!("<status code='{code}'/>")).collect();
     format!(
@@ -83,7 +84,7 @@ pub(crate) fn notice(to: &str, codes: &[u16]) -> String {
     )
 }
 
-/// Message of the room about the affiliation of a user who is not in it.
+/// Builds the expected notification of an absent user's affiliation change.
 pub(crate) fn affiliated(to: &str, user: &str, affiliation: &str) -> String {
     format!(
         "<message from='{ROOM}' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'>\
@@ -91,7 +92,7 @@ pub(crate) fn affiliated(to: &str, user: &str, affiliation: &str) -> String {
     )
 }
 
-/// Changes lists of the room, with these items.
+/// Builds a `muc#admin` request that changes roles or affiliations.
 pub(crate) fn change_lists(items: &str) -> String {
     format!(
         "<iq type='set' id='change' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#admin'>\
@@ -99,7 +100,7 @@ pub(crate) fn change_lists(items: &str) -> String {
     )
 }
 
-/// Asks for a list of the room.
+/// Builds a `muc#admin` request for a role or affiliation list.
 pub(crate) fn read_list(item: &str) -> String {
     format!(
         "<iq type='get' id='list' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#admin'>\
@@ -107,7 +108,7 @@ pub(crate) fn read_list(item: &str) -> String {
     )
 }
 
-/// Result of [`read_list`].
+/// Builds the expected response to [`read_list`].
 pub(crate) fn list(to: &str, items: &str) -> String {
     format!(
         "<iq type='result' id='list' from='{ROOM}' to='{to}'>\
@@ -115,7 +116,7 @@ pub(crate) fn list(to: &str, items: &str) -> String {
     )
 }
 
-/// Submits fields of the configuration: names and values.
+/// Builds a configuration form submission from field names and values.
 pub(crate) fn configure(fields: &[(&str, &str)]) -> String {
     let fields = fields.iter();
     let fields = fields.map(|(var, value)| format!("<field var='{var}'><value>{value}</value></field>"));
@@ -126,7 +127,7 @@ pub(crate) fn configure(fields: &[(&str, &str)]) -> String {
     )
 }
 
-/// Registers with the room.
+/// Builds a registration request that reserves `nick`.
 pub(crate) fn register(nick: &str) -> String {
     format!(
         "<iq type='set' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'><x xmlns='jabber:x:data' type='submit'>\
@@ -135,12 +136,12 @@ pub(crate) fn register(nick: &str) -> String {
     )
 }
 
-/// Empty result of a request.
+/// Builds an expected empty IQ result.
 pub(crate) fn done(id: &str, to: &str) -> String {
     format!("<iq type='result' id='{id}' from='{ROOM}' to='{to}'/>")
 }
 
-/// Tries to enter the room with a nickname, and returns the condition of the error.
+/// Attempts a join that must fail, and returns the error condition.
 pub(crate) async fn refused_entry(client: &mut Client, occupant: &str) -> Condition {
     refused(client, &join(occupant)).await
 }

@@ -1,4 +1,4 @@
-//! XEP-0115 and XEP-0390: hashes of a client's features in its presence.
+//! Entity capabilities (XEP-0115, XEP-0390): feature hashes advertised in presence.
 
 use protocol::{
     Stanza, ns,
@@ -8,7 +8,7 @@ use protocol::{
     },
 };
 
-/// Maximum length of the texts that a client sends, in bytes.
+/// Maximum length of the client-supplied disco node, including the hash.
 const TEXT_BYTES_MAX: usize = 512;
 
 /// Hash of a client's features.
@@ -16,7 +16,7 @@ const TEXT_BYTES_MAX: usize = 512;
 pub(crate) struct Capabilities {
     method: Method,
     hash: String,
-    /// Node at which the client says what the hash means.
+    /// The disco node to query for the feature list.
     node: String,
 }
 
@@ -26,12 +26,12 @@ enum Method {
     Sha256,
     /// XEP-0115 with SHA-1.
     Sha1,
-    /// A hash that this server cannot check.
+    /// A hash that this server cannot verify.
     Other,
 }
 
 impl Capabilities {
-    /// The capabilities in a presence; `None` if it has none.
+    /// Extracts the capabilities from a presence stanza, preferring XEP-0390.
     pub(crate) fn of(presence: &Stanza) -> Option<Self> {
         let of_new = || {
             let hash = caps2::sha256_of(&presence.find("c", ns::CAPS2)?.to_element())?;
@@ -60,16 +60,16 @@ impl Capabilities {
         &self.node
     }
 
-    /// Size of the texts.
+    /// Returns the heap size in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.hash.len() + self.node.len()
     }
 
-    /// Whether the hash is that of these features. Only then they are those of every client with this hash.
+    /// Returns whether `info` matches the hash. Only then can it be trusted for other clients with the same hash.
     pub(crate) fn match_hash_of(&self, info: &Info) -> bool {
         match self.method {
             Method::Sha256 => caps2::hash(info).as_ref() == Some(&self.hash),
-            // SHA-1 is computed from texts that end with "<". A text that contains one could pass for two.
+            // The hash input is delimited by "<", so a value containing one could pass for two values.
             Method::Sha1 => !has_separator(info) && info.verification().as_ref() == Some(&self.hash),
             Method::Other => false,
         }
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(Capabilities::of(&old(Some("sha-1"), "v".repeat(600))), None);
     }
 
-    /// "a<b" and "a", "b" have the same SHA-1 hash. One must not pass for the other.
+    /// The feature lists `["a<b"]` and `["a", "b"]` have the same SHA-1 hash and must not be confused.
     #[test]
     fn features_with_the_separator_do_not_match() {
         let (one, two) = (info(&["a<b"]), info(&["a", "b"]));

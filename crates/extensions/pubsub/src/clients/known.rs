@@ -1,5 +1,5 @@
-//! Interests that belong to hashes of features. Clients of one kind and version have the same hash, so each is asked
-//! for once.
+//! Cache from capability hashes to interests. Clients running the same software version share a hash, so only one of
+//! them needs to be queried.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,13 +14,13 @@ use super::{Capabilities, Interests};
 
 /// Maximum number of hashes.
 const HASHES_MAX: usize = 4_096;
-/// Maximum size of all hashes with their interests, in bytes. Interests of usual clients have less than 1 KiB.
+/// Maximum total size of the cached hashes and interests. A typical client needs less than 1 KiB.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Interests that belong to a hash, once a client has told them.
+/// The interests for a hash, set once a client has reported them.
 pub(super) type Meaning = Arc<OnceCell<Arc<Interests>>>;
 
-/// Meanings of hashes. The oldest one that no client uses is forgotten first.
+/// A bounded cache with second-chance eviction: the oldest hash that was not recently used goes first.
 #[derive(Default)]
 pub(super) struct Known(Mutex<Entries>);
 
@@ -33,14 +33,14 @@ struct Entries {
 
 struct Entry {
     meaning: Meaning,
-    /// Size of the hash, and of its interests when they are known.
+    /// Size of the hash, plus its interests once they are known.
     bytes: usize,
-    /// Whether the meaning was read since the entry was at the front of the order.
+    /// Whether the entry has been read since it was last considered for eviction.
     is_used: bool,
 }
 
 impl Known {
-    /// The meaning of a hash, if a client has told it.
+    /// Returns the interests for a hash, if it has been resolved.
     pub(super) fn get(&self, capabilities: &Capabilities) -> Option<Arc<Interests>> {
         let mut entries = self.0.lock();
         let entry = entries.by_hash.get_mut(capabilities)?;
@@ -48,7 +48,8 @@ impl Known {
         entry.meaning.get().cloned()
     }
 
-    /// The entry of a hash. Whoever fills it informs all others who wait for it, and calls [`Known::add_bytes`].
+    /// Returns the cell for a hash, creating it if needed. Filling the cell wakes all waiters, and the caller that
+    /// fills it must call [`Known::add_bytes`].
     pub(super) fn entry(&self, capabilities: &Capabilities) -> Meaning {
         let mut entries = self.0.lock();
         if let Some(entry) = entries.by_hash.get(capabilities) {
@@ -57,7 +58,7 @@ impl Known {
         entries.insert(capabilities)
     }
 
-    /// Counts the interests of a hash. If there is no room for them, other hashes are forgotten.
+    /// Accounts for the size of newly resolved interests, evicting other hashes if necessary.
     pub(super) fn add_bytes(&self, capabilities: &Capabilities, interests: &Interests) {
         self.0.lock().add_bytes(capabilities, interests.bytes());
     }
@@ -87,7 +88,7 @@ impl Entries {
         }
     }
 
-    /// Forgets hashes until so many more hashes and bytes are within the limits.
+    /// Evicts entries until `hashes` more entries and `bytes` more bytes fit within the limits.
     fn make_room(&mut self, hashes: usize, bytes: usize) {
         while self.order.len() + hashes > HASHES_MAX || self.bytes + bytes > BYTES_MAX {
             let Some(oldest) = self.order.pop_front() else { return };
@@ -129,7 +130,7 @@ mod tests {
         assert_eq!(known.0.lock().order.len(), HASHES_MAX);
     }
 
-    /// One client can send thousands of hashes with long interests.
+    /// A single client can advertise thousands of hashes with large interest lists.
     #[test]
     fn long_interests_displace_only_hashes_that_nobody_uses() {
         let interests = Arc::new(Interests(vec!["n".repeat(256); 16]));

@@ -1,11 +1,11 @@
-//! Interests of clients: the names of nodes with `+notify` among their features (XEP-0163 §4.3.2). Clients put a
-//! hash of their features into their presence, and the server asks once what a hash means.
+//! Tracks client interests: the nodes that a client advertises with a `+notify` feature (XEP-0163 §4.3.2).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | hashes in presence, and checks of them | `capabilities` |
-//! | meanings of hashes | `known` |
-//! | clients of contacts on other servers | `remote` |
+//! Clients include a hash of their features in presence, and the server resolves each hash once through service
+//! discovery. A result is shared between clients only if it matches the hash.
+//!
+//! - `capabilities`: hash parsing and verification
+//! - `known`: the cache of resolved hashes
+//! - `remote`: contacts' clients on remote servers
 
 mod capabilities;
 mod known;
@@ -22,25 +22,25 @@ pub(crate) use capabilities::Capabilities;
 use known::Known;
 pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
-/// Maximum number of names that one client can be interested in.
+/// Maximum number of node names that one client can be interested in.
 const NAMES_MAX: usize = 100;
-/// Maximum length of such a name, in bytes.
+/// Maximum length of each node name.
 const NAME_BYTES_MAX: usize = 256;
-/// Maximum length of all names of one client, in bytes. Usual clients have less than 1 KiB.
+/// Maximum combined length of one client's node names. Typical clients need less than 1 KiB.
 const NAMES_BYTES_MAX: usize = 4 << 10;
-/// Time in which another client with the same hash must answer. After that, this one is asked.
+/// How long to wait on another client with the same hash before querying this one directly.
 const SHARED_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time in which a client must answer.
+/// How long a client has to respond to a disco#info query.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of clients whose interests are theirs alone, because their hash is wrong.
+/// Maximum number of clients tracked individually because their hash could not be verified.
 const ODD_CLIENTS_MAX: usize = 10_000;
 
-/// Names of nodes whose notifications a client wants, sorted.
+/// Sorted names of the nodes that a client wants notifications for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Interests(Vec<String>);
 
 impl Interests {
-    /// The names among a client's features. Those beyond the limits are ignored.
+    /// Extracts the `+notify` node names from a client's features, ignoring any beyond the limits.
     fn of(features: &[String]) -> Self {
         let names = features.iter().filter_map(|feature| feature.strip_suffix("+notify"));
         let mut bytes = 0;
@@ -65,30 +65,30 @@ impl Interests {
         &self.0
     }
 
-    /// Size in memory.
+    /// Returns the heap size in bytes.
     fn bytes(&self) -> usize {
         self.0.iter().map(|name| size_of::<String>() + name.len()).sum()
     }
 
-    /// The names that `before` does not have.
+    /// Returns the names that are not in `before`.
     pub(crate) fn without(&self, before: &Self) -> Vec<String> {
         self.0.iter().filter(|name| !before.contains(name)).cloned().collect()
     }
 }
 
-/// Answer of a client with a wrong hash; `None` if it did not answer.
+/// Interests reported by a client whose hash did not match, or `None` if it did not respond.
 type OwnInterests = Option<Arc<Interests>>;
 
 /// Interests of all clients.
 #[derive(Default)]
 pub(crate) struct Clients {
     known: Known,
-    /// Clients that did not answer, or whose hash is wrong, by their full JID.
+    /// Clients that did not respond or whose hash did not match, keyed by full JID.
     odd: Mutex<HashMap<Jid, (Capabilities, OwnInterests)>>,
 }
 
 impl Clients {
-    /// Interests of a client with these capabilities; `None` if it must be asked.
+    /// Returns a client's cached interests, or `None` if it needs to be queried.
     pub(crate) fn interests(&self, client: &Jid, capabilities: &Capabilities) -> Option<Arc<Interests>> {
         let own = match self.odd.lock().get(client) {
             Some((known, own)) if known == capabilities => Some(own.clone()),
@@ -96,14 +96,16 @@ impl Clients {
         };
         match own {
             Some(Some(interests)) => Some(interests),
-            // Another client may have told what the hash means.
+            // Another client may have resolved the hash since.
             Some(None) => Some(self.known.get(capabilities).unwrap_or_default()),
             None => self.known.get(capabilities),
         }
     }
 
-    /// Like [`Clients::interests`], and asks the client if necessary. `from` is the address that asks. Must not be
-    /// awaited by the task that handles the client's stanzas: its answer is one of them.
+    /// Like [`Clients::interests`], but queries the client on behalf of `from` if necessary.
+    ///
+    /// Must not be awaited on the task that processes the client's stanzas, because that task has to receive the
+    /// response.
     pub(crate) async fn learn(
         &self,
         cx: &Context,
@@ -114,9 +116,10 @@ impl Clients {
         if let Some(interests) = self.interests(client, capabilities) {
             return interests;
         }
+
         let meaning = self.known.entry(capabilities);
         let shared = meaning.get_or_try_init(|| async {
-            // The client may have answered another request while this one waited.
+            // The client may have responded to another query while we were waiting.
             if let Some(interests) = self.interests(client, capabilities) {
                 return Err(interests);
             }
@@ -130,9 +133,10 @@ impl Clients {
             Ok(Err(interests)) => return interests,
             Err(_) => {}
         }
+
         match ask(cx, from, client, capabilities).await {
             Ok(interests) => {
-                // Another client may have answered by now. Both answers are the same.
+                // Another client may have filled the cell by now, necessarily with the same value.
                 if meaning.set(interests.clone()).is_ok() {
                     self.known.add_bytes(capabilities, &interests);
                 }
@@ -151,16 +155,16 @@ impl Clients {
         own.unwrap_or_default()
     }
 
-    /// Forgets a client that is gone.
+    /// Removes a client that has gone offline.
     pub(crate) fn forget(&self, client: &Jid) {
         self.odd.lock().remove(client);
     }
 }
 
-/// Asks a client for its features. Returns the interests of every client with this hash.
+/// Queries a client's features and returns interests that are valid for every client with this hash.
 ///
 /// # Errors
-/// Returns the client's own interests if its hash is wrong.
+/// Returns the unverified interests if the hash does not match, or `None` if there was no valid response.
 async fn ask(
     cx: &Context,
     from: &Jid,

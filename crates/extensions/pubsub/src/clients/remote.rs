@@ -1,4 +1,4 @@
-//! Clients of contacts on other servers, as far as their presence has reached an account with a session here.
+//! Tracks remote contacts' clients, based on the presence they send to locally connected accounts.
 
 use std::collections::HashMap;
 
@@ -8,28 +8,29 @@ use protocol::Jid;
 
 use super::Capabilities;
 
-/// Maximum number of such clients of one account's contacts. More get no notifications.
+/// Maximum number of remote clients tracked per account. Any others receive no notifications.
 const CLIENTS_MAX: usize = 5_000;
-/// Maximum number of clients of one contact, whose server can invent them.
+/// Maximum number of clients per contact, since a remote server can fabricate resources.
 const CLIENTS_SHARE: usize = 100;
 
 pub(crate) const REMOTE_CLIENTS: Limit = Limit {
     name: "pubsub_remote_clients",
-    subject: "Clients of contacts on other servers that get the notifications of an account",
+    subject: "Remote contacts' clients that receive an account's PEP notifications",
     unit: Unit::Count,
     bounds: &[
         ("account", Bound::Fixed(CLIENTS_MAX)),
         ("one of its contacts", Bound::Fixed(CLIENTS_SHARE)),
     ],
-    excess: "The client gets no notifications.",
+    excess: "The client receives no notifications.",
 };
 
-/// Clients on other servers, by the account that sees their presence.
+/// Remote clients, keyed by the local account that receives their presence.
 #[derive(Default)]
 pub(crate) struct RemoteClients(Mutex<HashMap<Jid, HashMap<Jid, Capabilities>>>);
 
 impl RemoteClients {
-    /// Records what a client has announced in its presence to an account. Returns whether that is new.
+    /// Records the capabilities that `client` advertised to `account`. Returns `false` if they are unchanged or a limit
+    /// has been reached.
     pub(crate) fn add(&self, account: &Jid, client: &Jid, capabilities: Capabilities) -> bool {
         let mut accounts = self.0.lock();
         let clients = accounts.entry(account.clone()).or_default();
@@ -51,19 +52,19 @@ impl RemoteClients {
         has_place
     }
 
-    /// Forgets a client that has become unavailable.
+    /// Removes a client that has become unavailable.
     pub(crate) fn remove(&self, account: &Jid, client: &Jid) {
         if let Some(clients) = self.0.lock().get_mut(account) {
             clients.remove(client);
         }
     }
 
-    /// Forgets all clients that an account sees, because it has no session here any more.
+    /// Removes all clients tracked for an account once its last local session has ended.
     pub(crate) fn remove_account(&self, account: &Jid) {
         self.0.lock().remove(account);
     }
 
-    /// The clients that an account sees.
+    /// Returns the remote clients visible to `account`.
     pub(crate) fn of(&self, account: &Jid) -> Vec<(Jid, Capabilities)> {
         let accounts = self.0.lock();
         let clients = accounts.get(account).into_iter().flatten();
@@ -104,7 +105,7 @@ mod tests {
         clients.add(&juliet, &romeo, capabilities("1"));
         let invented = (0..CLIENTS_MAX).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
         let added = invented.filter(|client| clients.add(&juliet, client, capabilities("1")));
-        assert_eq!(added.count(), CLIENTS_SHARE, "other contacts find places");
+        assert_eq!(added.count(), CLIENTS_SHARE, "slots should remain for other contacts");
         clients.remove_account(&juliet);
         assert!(clients.of(&juliet).is_empty());
     }

@@ -1,4 +1,5 @@
-//! Pictures of users in all three forms (XEP-0398): two nodes (XEP-0084), the vCard, and a hash in presence (XEP-0153).
+//! Avatar conversion (XEP-0398) between the two PEP nodes (XEP-0084), the vCard photo and the hash in presence
+//! (XEP-0153).
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -16,27 +17,28 @@ use storage::{Changed, StorageError};
 use super::{card, find, has_expired, itself, last_payload, publish};
 use crate::{call::Call, engine::Engine, notification::Done, owner::Owner, rights::Action};
 
-/// Ids of the pictures of accounts with sessions here. They are added to presence without a look into the database.
+/// Cache of avatar hashes for locally connected accounts, so that stamping presence needs no database query.
 #[derive(Default)]
 pub(crate) struct Avatars(Mutex<HashMap<Jid, String>>);
 
 impl Avatars {
-    /// Adds the id to available presence of an account.
+    /// Adds the account's avatar hash to an available presence.
     pub(crate) fn announce(&self, account: &Jid, presence: &mut Stanza) {
         if let Some(id) = self.0.lock().get(account) {
             avatar::announce(presence, id);
         }
     }
 
-    /// Sets the id from the stored configuration and the last item of the account's node, if everybody who sees its
-    /// presence may know it.
+    /// Caches the hash from the metadata node's last item, provided its stored configuration grants access to all
+    /// presence subscribers.
     pub(super) fn set_stored(&self, account: &Jid, config: &str, metadata: Option<&Element>) {
         let config = NodeConfig::of_stored(config, crate::node::base_config(account.as_str()));
         let is_shown = config.is_some_and(|config| is_for_presence(config.access));
-        self.set(account, metadata.and_then(avatar::id_in).filter(|_| is_shown));
+        let id = if is_shown { metadata.and_then(avatar::id_in) } else { None };
+        self.set(account, id);
     }
 
-    /// Sets the id. Returns whether it is another one than before.
+    /// Sets or clears the hash, returning whether it changed.
     fn set(&self, account: &Jid, id: Option<&str>) -> bool {
         let mut ids = self.0.lock();
         let before = match id {
@@ -46,13 +48,13 @@ impl Avatars {
         before.as_deref() != id
     }
 
-    /// Forgets an account without a session here.
+    /// Evicts an account that has no local sessions left.
     pub(crate) fn forget(&self, account: &Jid) {
         self.0.lock().remove(account);
     }
 }
 
-/// The id of the account's picture, if everybody who sees its presence may know it.
+/// Returns `id` if all of the account's presence subscribers may see the avatar.
 async fn for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
     let id = id?;
     let node = find(call, ns::AVATAR_METADATA).await.ok()??;
@@ -63,7 +65,7 @@ fn is_for_presence(access: AccessModel) -> bool {
     matches!(access, AccessModel::Open | AccessModel::Presence)
 }
 
-/// Updates the vCard and presence after a change of the nodes. A picture at an address elsewhere is not copied.
+/// Updates the vCard and presence after the avatar nodes change. Avatars hosted at an external URL are not copied.
 pub(super) async fn copy(engine: &Engine, call: &Call<'_>, done: &mut Done) -> Result<(), StanzaError> {
     let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
     let id = metadata.as_ref().and_then(avatar::id_in);
@@ -84,7 +86,7 @@ pub(super) async fn copy(engine: &Engine, call: &Call<'_>, done: &mut Done) -> R
     Ok(())
 }
 
-/// Makes the nodes equal to the picture in a vCard. `is_whole`: whether a missing picture means that there is none.
+/// Updates the avatar nodes to match a vCard's photo. If `is_whole` is set, a missing photo removes the avatar.
 pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_whole: bool) -> Result<Done, StanzaError> {
     let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
     let before = metadata.as_ref().and_then(avatar::id_in);
@@ -108,13 +110,13 @@ pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_who
     Ok(done)
 }
 
-/// Handles a notification about the account's own picture from another node of the cluster.
+/// Handles a cluster peer's notification that the account's own avatar has changed.
 pub(crate) async fn on_notification(engine: &Engine, cx: &Context, account: &Arc<Account>, notification: &Stanza) {
     let is_own = notification.from.as_ref() == Some(&account.jid);
     if !is_own || Event::node_of(notification).as_deref() != Some(ns::AVATAR_METADATA) {
         return;
     }
-    // The notification may be about an old item that was removed. Only the newest one counts.
+    // The notification may concern the retraction of an older item, so reload the newest one instead of trusting it.
     reload(engine, cx, account).await;
 }
 
@@ -162,8 +164,8 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
     Ok(())
 }
 
-/// Sends the presence of the account's clients on this node again, with the new id. Returns it for the account's own
-/// clients.
+/// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the copies for the
+/// account's own clients.
 async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
     let (cx, account, id) = (call.cx, &call.owner.jid, for_presence(call, id).await);
     let (sessions, mut own) = (cx.local_sessions(account), Vec::new());
@@ -184,11 +186,11 @@ async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stan
     own
 }
 
-/// Whether somebody may see the picture in an account's vCard: only if its node shows it, too.
+/// Returns whether the sender may see the vCard photo, which requires read access to the avatar data node.
 pub(super) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
     Ok(match find(call, ns::AVATAR_DATA).await? {
         Some(data) => !has_expired(&data) && call.check(Action::Read, &data).is_ok(),
-        // The vCard is older than the nodes, or the owner has deleted the picture's data.
+        // Either the vCard predates the nodes (visible), or the owner has deleted the avatar data (hidden).
         None => find(call, ns::AVATAR_METADATA).await?.is_none(),
     })
 }

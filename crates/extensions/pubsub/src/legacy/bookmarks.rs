@@ -1,5 +1,5 @@
-//! Bookmarks in all three forms: a node with one item for each room (XEP-0402), a node with one item for all, and private
-//! XML (XEP-0048, XEP-0411).
+//! Bookmark conversion between the PEP node with one item per room (XEP-0402) and the two legacy forms: a single-item
+//! node and private XML (XEP-0048, XEP-0411).
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,19 +23,19 @@ use crate::{
     random_id, requests,
 };
 
-/// Maximum number of rooms that the old forms can have. Old clients send all of them with each change.
+/// Maximum number of rooms in the legacy forms. Legacy clients resend the whole list on every change.
 const ROOMS_MAX: u32 = 5_000;
-/// Maximum size of these rooms, in bytes: as items, and in the old form.
+/// Maximum total size of the bookmarks, both as items and in legacy form.
 const BYTES_MAX: usize = 1 << 20;
 /// Maximum memory for parsing the items, in bytes.
 const TREE_BYTES_MAX: usize = 8 << 20;
-/// Id of the item in the old node (XEP-0048 §3.1).
+/// ID of the legacy node's only item (XEP-0048 §3.1).
 const CURRENT: &str = "current";
 
-/// A bookmark with the id of its item.
+/// An item ID and its bookmark.
 type StoredBookmark = (String, Bookmark);
 
-/// The bookmarks in the old form, as they are stored.
+/// Loads the legacy bookmarks from private XML storage.
 pub(super) async fn stored(call: &Call<'_>) -> Result<Option<Element>, StanzaError> {
     let account = call.account()?;
     let private = call.cx.storage().private();
@@ -54,11 +54,11 @@ async fn store(call: &Call<'_>, storage: &Element) -> Result<(), StanzaError> {
 }
 
 fn too_many() -> StanzaError {
-    let text = "the bookmarks are too many or too large; use a newer client to change them";
+    let text = "the bookmark list is too large; use a newer client to change it";
     StanzaError::with_text(Condition::ResourceConstraint, text)
 }
 
-/// The node with one item for each room, and its rooms.
+/// Loads the XEP-0402 node and its bookmarks.
 pub(super) async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let found = call.stored(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
@@ -79,7 +79,7 @@ pub(super) async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<S
     Ok(Some((node, rooms.collect())))
 }
 
-/// Updates the old form after a change of the node, and informs old clients.
+/// Updates the legacy copy after the XEP-0402 node changes, and queues a notification for legacy clients.
 pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaError> {
     let before = stored(call).await?;
     let now = current(call).await?;
@@ -92,6 +92,7 @@ pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaE
         .filter(|jid| !kept.contains(jid))
         .collect();
     group_bookmarks::release(call, &deleted).await?;
+
     let Some((node, rooms)) = now else {
         // The node was deleted.
         return store(call, &bookmarks::to_storage(&[], before.as_ref())).await;
@@ -105,7 +106,7 @@ pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaE
     Ok(())
 }
 
-/// Notification for clients that know only the old node.
+/// Builds a notification for clients that only support the legacy node.
 fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Notification {
     node.name = ns::OLD_BOOKMARKS.to_owned();
     Notification {
@@ -115,7 +116,7 @@ fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Noti
     }
 }
 
-/// The bookmarks for a client that knows only the old node and has just come online.
+/// Builds the legacy node's last-item notification for a client that has just come online.
 pub(crate) async fn last_item(cx: &Context, account: &Account) -> Option<Stanza> {
     let xml = cx
         .storage()
@@ -128,7 +129,7 @@ pub(crate) async fn last_item(cx: &Context, account: &Account) -> Option<Stanza>
     Some(message.id(&random_id()).child(&event))
 }
 
-/// The event that the old node has new content.
+/// Builds a publish event for the legacy node.
 fn published(storage: Element) -> Event {
     Event::Published(Some(PublishedItem {
         id: CURRENT.to_owned(),
@@ -137,15 +138,16 @@ fn published(storage: Element) -> Event {
     }))
 }
 
-/// Changes the items so that they are these bookmarks. Unchanged ones cause no notification, and keep what only new clients
-/// know.
+/// Updates the XEP-0402 items to match a legacy bookmark list. Unchanged bookmarks trigger no notification, and
+/// extensions unknown to legacy clients are preserved.
 pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, StanzaError> {
     let before = current(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
     let known: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
-    // Lists of old clients often have a room twice. The last entry stays.
+    // Legacy clients often list a room twice. The last entry wins.
     let (mut wanted, mut addresses) = (bookmarks::of_storage(storage), HashSet::new());
     wanted.reverse();
     wanted.retain(|room| addresses.insert(room.jid.clone()));
+
     let mut changed = Vec::new();
     for mut room in wanted.into_iter().rev() {
         let existing = known.get(&room.jid).copied();
@@ -162,6 +164,7 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
     if changed.is_empty() && removed.is_empty() {
         return Ok(Done::default());
     }
+
     group_bookmarks::release(call, &deleted).await?;
     let done = change(call, &changed, &removed).await?;
     match current(call).await? {
@@ -170,7 +173,7 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
     }
 }
 
-/// Publishes items, and retracts those with the ids in `removed`.
+/// Publishes the items in `changed` and retracts the IDs in `removed`.
 pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[String]) -> Result<Done, StanzaError> {
     let mut done = Done::default();
     for changed in changed.chunks(requests::CHANGES_MAX) {
@@ -192,13 +195,14 @@ pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[Stri
     Ok(done)
 }
 
-/// Answer for an account that has no bookmarks yet. Some clients store a first one only if they could read the list.
+/// Builds the response for an account with no bookmarks yet. Some clients will not store their first bookmark unless
+/// reading the list succeeds.
 pub(super) fn none(node: &str) -> Done {
     let items = Element::new("items", ns::PUBSUB).attr("node", node);
     Element::new("pubsub", ns::PUBSUB).child(items).into()
 }
 
-/// Handles the account's requests about the old node, which exists only as a copy.
+/// Handles an account's request for the legacy node, which is emulated on top of private XML.
 pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<Done, StanzaError> {
     let empty = || Element::new("storage", ns::OLD_BOOKMARKS);
     match request {
@@ -232,7 +236,7 @@ pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<
             let configure = configure.child(form.to_element());
             Ok(Element::new("pubsub", ns::PUBSUB_OWNER).child(configure).into())
         }
-        // The configuration is always the same, so there is nothing to store.
+        // The configuration is fixed, so there is nothing to store.
         NodeRequest::SetConfig { form, .. } | NodeRequest::Create { config: form, .. } => {
             check_access(form.as_ref(), Problem::InvalidOptions)?;
             Ok(Done::default())
@@ -241,7 +245,7 @@ pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<
     }
 }
 
-/// Nobody else may read bookmarks. Other values of a form do not matter.
+/// Rejects a form that would make the bookmarks readable by others. All other fields have no effect.
 fn check_access(form: Option<&Form>, problem: Problem) -> Result<(), Problem> {
     let Some(form) = form else { return Ok(()) };
     let mut config = known_nodes::config(ns::OLD_BOOKMARKS);

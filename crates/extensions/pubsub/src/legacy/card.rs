@@ -1,4 +1,4 @@
-//! vCards in both forms: the node with a vCard4 (XEP-0292), and vcard-temp (XEP-0054).
+//! vCard conversion between the vCard4 PEP node (XEP-0292) and vcard-temp (XEP-0054).
 
 use protocol::{
     Element, StanzaError, ns,
@@ -9,17 +9,17 @@ use protocol::{
 use super::{last_payload, publish};
 use crate::{call::Call, notification::Done};
 
-/// Id of the item with the vCard4.
+/// ID of the vCard4 item.
 const CURRENT: &str = "current";
 
-/// The vCard in the old form.
+/// Loads the legacy vCard.
 pub(super) async fn stored(call: &Call<'_>) -> Result<Option<Element>, StanzaError> {
     let account = call.account()?;
     let xml = call.stored(call.cx.storage().vcards().get(account.id).await)?;
     Ok(xml.and_then(|xml| tree::parse(&xml, "").ok()))
 }
 
-/// Stores the vCard in the old form, with its names for searches.
+/// Stores the legacy vCard and indexes its names for user search.
 pub(super) async fn store(call: &Call<'_>, card: &Element) -> Result<(), StanzaError> {
     let account = call.account()?;
     let vcards = call.cx.storage().vcards();
@@ -27,12 +27,12 @@ pub(super) async fn store(call: &Call<'_>, card: &Element) -> Result<(), StanzaE
     call.stored(vcards.set_names(account.id, &names_in_vcard(card)).await)
 }
 
-/// Updates the old form after a change of the node.
+/// Updates the legacy vCard after the node changes.
 pub(super) async fn copy(call: &Call<'_>) -> Result<(), StanzaError> {
     replace(call, last_payload(call, ns::VCARD4_NODE).await?).await
 }
 
-/// Replaces the fields of the old form by those of a vCard4; `None` removes them.
+/// Replaces the legacy vCard's fields with those from a vCard4, or clears them if `card` is `None`.
 pub(super) async fn replace(call: &Call<'_>, card: Option<Element>) -> Result<(), StanzaError> {
     let card = card.unwrap_or_else(|| Element::new("vcard", ns::VCARD4));
     let before = stored(call).await?;
@@ -43,7 +43,7 @@ pub(super) async fn replace(call: &Call<'_>, card: Option<Element>) -> Result<()
     Ok(())
 }
 
-/// Makes the node equal to a vCard in the old form.
+/// Updates the node to match a legacy vCard.
 pub(super) async fn set(call: &Call<'_>, card: &Element) -> Result<Done, StanzaError> {
     let before = last_payload(call, ns::VCARD4_NODE).await?;
     let after = vcard4::to_new(card, before.as_ref());

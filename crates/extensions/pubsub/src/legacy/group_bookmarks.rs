@@ -1,8 +1,8 @@
-//! Bookmarks for the rooms of an account's groups. They come and go with the membership.
+//! Automatic bookmarks for group rooms, added and removed as an account's group memberships change.
 //!
-//! They are ordinary bookmarks, written once: at a login, or at once for accounts that are online. A record in the
-//! database says which ones an account was given. So a user who changes or deletes one is not overruled, and a bookmark
-//! that the user has made stays.
+//! These are ordinary bookmarks, written once: immediately if the account is online, otherwise at its next login. The
+//! database records which ones the server added, so it never overrides a user's edit or deletion and never removes a
+//! bookmark that the user created.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -33,14 +33,15 @@ use crate::{
     writer,
 };
 
-/// State of these bookmarks on this node.
+/// Group bookmark state on this cluster node.
 #[derive(Default)]
 pub(crate) struct GroupBookmarks {
-    /// Whether an update of all online accounts waits. Further changes of groups then need no other one.
+    /// Whether an update of all online accounts is already queued, so that further group changes can be coalesced into
+    /// it.
     is_due: AtomicBool,
-    /// Allows one such update at a time.
+    /// Serializes those updates.
     updating: tokio::sync::Mutex<()>,
-    /// The given bookmarks that a client has read in the old form, by the generation of its session.
+    /// The server-managed bookmarks that each legacy client has read, keyed by session generation.
     seen: Mutex<HashMap<u64, Seen>>,
 }
 
@@ -49,11 +50,11 @@ struct Seen {
     rooms: HashSet<String>,
 }
 
-/// Differences between the rooms of an account's groups and its records.
+/// The difference between an account's group rooms and its bookmark records.
 struct Changes {
-    /// Rooms that are new or have another title.
+    /// Rooms that are new or whose title has changed.
     rooms: Vec<ChangedRoom>,
-    /// Records of rooms that no group gives any more.
+    /// Records for rooms that no longer belong to any of the account's groups.
     gone: Vec<GroupBookmark>,
 }
 
@@ -63,7 +64,7 @@ struct ChangedRoom {
     record: Option<GroupBookmark>,
 }
 
-/// Updates the bookmarks of the accounts that are online, after a change of groups or of their rooms.
+/// Updates online accounts' bookmarks in the background after a group or its rooms have changed.
 pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
     if engine.group_bookmarks.is_due.swap(true, Ordering::AcqRel) {
         return;
@@ -79,13 +80,13 @@ pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
                 }
             }
             Err(error) => {
-                tracing::warn!(target: "pubsub", %error, "could not read the rooms of groups; retrying at each login");
+                tracing::warn!(target: "pubsub", %error, "failed to load group rooms; retrying as each user logs in");
             }
         }
     });
 }
 
-/// The online accounts that need an update, and whose nodes this server changes.
+/// Returns the online accounts that need an update and for which this cluster node is the writer.
 async fn outdated_accounts(cx: &Context) -> Result<Vec<Arc<Account>>, StorageError> {
     let outdated = cx.storage().rooms().outdated_group_bookmarks().await?;
     if outdated.is_empty() {
@@ -104,12 +105,13 @@ async fn outdated_accounts(cx: &Context) -> Result<Vec<Arc<Account>>, StorageErr
     Ok(accounts)
 }
 
-/// Updates the bookmarks of one account, and informs its clients. It may be cancelled: the next update does the rest.
+/// Updates one account's bookmarks and notifies its clients. Cancel-safe: the next update completes any unfinished
+/// work.
 pub(crate) async fn update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) {
     if let Err(error) = try_update(engine, cx, account).await {
         tracing::warn!(
             target: "pubsub", account = %account.jid, condition = error.condition.as_str(),
-            "could not update the bookmarks for the rooms of groups; retrying at the next login"
+            "failed to update group room bookmarks; retrying at the next login"
         );
     }
 }
@@ -119,10 +121,11 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
     if changes.rooms.is_empty() && changes.gone.is_empty() {
         return Ok(());
     }
+
     let owner = Owner::account(account);
     let _lock = engine.lock(&owner).await;
     let call = engine.call(cx, &owner, itself(account), None).await?;
-    // Another client of the account may just have logged in.
+    // Re-read under the lock, since another of the account's clients may have just logged in.
     let done = Changes::read(cx, account).await?.apply(&call).await?;
     for notification in engine.announce(&call, &done.notifications).await.to_own_clients {
         cx.send(notification).await;
@@ -136,13 +139,13 @@ impl Changes {
         let mut rooms = Vec::new();
         for room in wanted {
             let jid = address(cx, &room);
-            // While a host has no service for rooms, the records stay as they are.
+            // Leave the records untouched while the host has no MUC service.
             let is_of_room = |record: &GroupBookmark| {
                 record.room == room.number && jid.as_ref().is_none_or(|jid| jid.as_str() == record.jid)
             };
             let record = gone.iter().position(is_of_room).map(|index| gone.swap_remove(index));
             let title = record.as_ref().and_then(|record| record.title.as_ref());
-            if let Some(jid) = jid.filter(|_| title != Some(&room.title)) {
+            if title != Some(&room.title) && let Some(jid) = jid {
                 rooms.push(ChangedRoom { room, jid, record });
             }
         }
@@ -162,12 +165,12 @@ impl Changes {
         for room in &self.rooms {
             let item = items.get(room.jid.as_str());
             let new_item = room.new_item(item);
-            // In a full node, a new item would push out one of the user.
+            // Adding to a full node would evict one of the user's own bookmarks.
             if new_item.is_some() && item.is_none() {
                 let Some(rest) = free.checked_sub(1) else {
                     tracing::warn!(
                         target: "pubsub", account = call.bare(),
-                        "the bookmarks are full; a room is left out"
+                        "bookmark list is full; skipping group room"
                     );
                     continue;
                 };
@@ -181,7 +184,9 @@ impl Changes {
                 is_users: item.is_some(),
             }));
         }
-        // The records come first. After an interruption, a bookmark without one would count as the user's.
+
+        // Write the records first: if we are interrupted, a bookmark with no record would be mistaken for the user's
+        // own.
         call.stored(records.set_group_bookmarks(account, &changed, &gone).await)?;
         done = done.with(bookmarks::change(call, &published, &[]).await?.notifications);
         bookmarks::copy(call, &mut done).await?;
@@ -195,7 +200,7 @@ impl Changes {
 }
 
 impl ChangedRoom {
-    /// The item to publish, if any. `item` is the one that the account has.
+    /// Returns the item to publish, if any, given the account's existing `item` for this room.
     fn new_item(&self, item: Option<&(String, Bookmark)>) -> Option<NewItem> {
         let name = |title: &str| Some(if title.is_empty() { &self.room.name } else { title }.to_owned());
         if self.record.as_ref().is_some_and(|record| record.is_users) {
@@ -203,7 +208,7 @@ impl ChangedRoom {
         }
         let (id, bookmark) = match (self.record.as_ref().and_then(|record| record.title.as_deref()), item) {
             (None, None) => (self.jid.to_string(), Bookmark::with_autojoin(self.jid.clone())),
-            // A name that the user has chosen stays.
+            // Only rename the bookmark if the user has not customized its name.
             (Some(title), Some(item)) if item.1.name == name(title) => item.clone(),
             _ => return None,
         };
@@ -226,7 +231,7 @@ async fn rooms_and_records(
     read.map_err(|error| storage_error(cx, &error))
 }
 
-/// Address of a room; `None` if its host has no service for rooms now.
+/// Returns a room's JID, or `None` if its host currently has no MUC service.
 fn address(cx: &Context, room: &GroupRoom) -> Option<Jid> {
     if !room.subdomain.is_empty() {
         return Jid::from_parts(Some(&room.name), &format!("{}.{}", room.subdomain, room.host), None).ok();
@@ -236,8 +241,8 @@ fn address(cx: &Context, room: &GroupRoom) -> Option<Jid> {
     Jid::from_parts(Some(&room.name), domain, None).ok()
 }
 
-/// The account's bookmarks with the ids of their items, by address. Those that it has only in the old form become
-/// items.
+/// Loads the account's bookmarks and their item IDs, keyed by room JID. Legacy-only bookmarks are converted to items
+/// first.
 async fn items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
     if find(call, ns::BOOKMARKS).await?.is_none()
         && let Some(storage) = bookmarks::stored(call).await?
@@ -248,14 +253,14 @@ async fn items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark)>, S
     Ok(items.map(|item| (item.1.jid.to_string(), item)).collect())
 }
 
-/// Maximum number of the account's bookmarks.
+/// Returns the maximum number of bookmarks the account can have.
 async fn capacity(call: &Call<'_>) -> Result<usize, StanzaError> {
     let most = call.settings.max_items;
     let node = find(call, ns::BOOKMARKS).await?;
     Ok(node.map_or(most, |node| node.config.max_items.within(most)) as usize)
 }
 
-/// Notes that the user has deleted these bookmarks. One that the user makes later stays when the membership ends.
+/// Records that the user deleted these bookmarks. If the user recreates one, it is kept when the group membership ends.
 pub(super) async fn release(call: &Call<'_>, deleted: &[&Jid]) -> Result<(), StanzaError> {
     if deleted.is_empty() {
         return Ok(());
@@ -270,17 +275,17 @@ pub(super) async fn release(call: &Call<'_>, deleted: &[&Jid]) -> Result<(), Sta
     Ok(())
 }
 
-/// Records of the bookmarks that the server has made, and that the user has not deleted.
+/// Returns the records for bookmarks that the server added and the user has not deleted.
 async fn given(cx: &Context, account: &Account) -> Result<Vec<GroupBookmark>, StanzaError> {
     let (_, mut records) = rooms_and_records(cx, account).await?;
     records.retain(|record| !record.is_users && record.title.is_some());
     Ok(records)
 }
 
-/// Clients of the old form. They read the list once, and later write all of it back. Without notifications, their list
-/// lacks the changes since.
+/// Support for legacy clients, which read the list once and later write it back in full. Without notifications, they
+/// miss any changes made in between.
 impl GroupBookmarks {
-    /// Notes that a client reads the list now.
+    /// Records which server-managed bookmarks a client is about to read.
     pub(crate) async fn note_read(&self, cx: &Context, session: &Arc<Session>) -> Result<(), StanzaError> {
         let given = given(cx, &session.account).await?;
         self.set_seen(session, given.into_iter().map(|record| record.jid).collect());
@@ -289,7 +294,7 @@ impl GroupBookmarks {
 
     fn set_seen(&self, session: &Arc<Session>, rooms: HashSet<String>) {
         let mut seen = self.seen.lock();
-        // Sessions end, or move to another node. The table grows only if it is full without them.
+        // Before growing the map, drop sessions that have ended or moved to another cluster node.
         if seen.len() == seen.capacity() {
             seen.retain(|_, seen| seen.session.strong_count() > 0);
         }
@@ -307,8 +312,8 @@ impl GroupBookmarks {
     }
 }
 
-/// Completes the list that a client writes. It gets the rooms of groups that the client has not seen, and loses those
-/// that have gone since the client read it.
+/// Reconciles a list written by a legacy client with group changes it has missed: adds the group rooms it has not seen,
+/// and drops those removed since it read the list.
 pub(crate) async fn complete(
     engine: &Engine,
     call: &Call<'_>,
@@ -325,12 +330,14 @@ pub(crate) async fn complete(
     if given.is_empty() && seen.is_empty() {
         return Ok(list.clone());
     }
+
     let stored = bookmarks::stored(call).await?;
     let addresses = |list: &Element| of_storage(list).into_iter().map(|room| room.jid.to_string());
     let written: HashSet<String> = addresses(list).collect();
     let current: HashSet<String> = stored.iter().flat_map(addresses).collect();
     let is_gone = |jid: &String| seen.contains(jid) && !current.contains(jid);
     let is_unseen = |jid: &String| given.contains(jid) && !seen.contains(jid) && !written.contains(jid);
+
     let kept = list
         .elements()
         .filter(|part| !room_of(part).is_some_and(|jid| is_gone(&jid)));
@@ -344,15 +351,18 @@ pub(crate) async fn complete(
     })
 }
 
-/// Whether a client is told of each change of the old form.
+/// Returns whether a client is notified of changes to the legacy bookmarks.
 fn gets_notifications(engine: &Engine, session: &Session) -> bool {
     let capabilities = session.presence().as_deref().and_then(Capabilities::of);
     let interests = capabilities.and_then(|capabilities| engine.clients.interests(&session.jid, &capabilities));
     interests.is_some_and(|interests| interests.contains(ns::OLD_BOOKMARKS))
 }
 
-/// Address in an element of the old form; `None` if it is not a room.
+/// Returns the room JID in a legacy bookmark element, or `None` if it is not a `<conference/>`.
 fn room_of(part: &Element) -> Option<String> {
-    let jid = part.get("jid").filter(|_| part.is("conference", ns::OLD_BOOKMARKS))?;
+    if !part.is("conference", ns::OLD_BOOKMARKS) {
+        return None;
+    }
+    let jid = part.get("jid")?;
     Some(jid.parse::<Jid>().ok()?.bare_str().to_owned())
 }

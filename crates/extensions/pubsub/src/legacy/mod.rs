@@ -1,11 +1,13 @@
-//! Data of accounts that clients also read and write by older protocols. The nodes are the original. The vCard (XEP-0054)
-//! and the bookmarks in private XML (XEP-0049) are copies, which every change of one side updates on the other.
+//! Compatibility with legacy protocols for data stored in PEP.
 //!
-//! | data | node | copy | in |
-//! |---|---|---|---|
-//! | bookmarks of rooms | `urn:xmpp:bookmarks:1` (XEP-0402) | private XML, which is also the node `storage:bookmarks` | `bookmarks` |
-//! | picture | `urn:xmpp:avatar:metadata`, `urn:xmpp:avatar:data` (XEP-0084) | `PHOTO` of the vCard, and a hash in presence | `avatar` |
-//! | name, addresses and more | `urn:xmpp:vcard4` (XEP-0292) | the vCard | `card` |
+//! The PEP nodes are authoritative. The vCard (XEP-0054) and private XML bookmarks (XEP-0049) are copies, and a write
+//! to either side updates the other.
+//!
+//! | Data | PEP node | Legacy copy |
+//! |---|---|---|
+//! | Room bookmarks | `urn:xmpp:bookmarks:1` (XEP-0402) | private XML, also exposed as the `storage:bookmarks` node |
+//! | Avatar | `urn:xmpp:avatar:metadata`, `urn:xmpp:avatar:data` (XEP-0084) | vCard `PHOTO`, and a hash in presence |
+//! | Profile | `urn:xmpp:vcard4` (XEP-0292) | vCard |
 
 mod avatar;
 mod bookmarks;
@@ -40,7 +42,7 @@ use crate::{
     rights::Action,
 };
 
-/// Handles a request about the nodes of an account, and updates the copies.
+/// Handles a PEP request and updates the legacy copies.
 pub(crate) async fn handle(
     engine: &Engine,
     call: &Call<'_>,
@@ -51,12 +53,12 @@ pub(crate) async fn handle(
     if name == ns::OLD_BOOKMARKS && call.actor.is_owner {
         return bookmarks::handle_old(call, request).await;
     }
-    // Nothing protects the copy when its node is gone.
+    // Clear the copy first, because it has no access control once the node is gone.
     if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
         call.read(&name, Action::Manage).await?;
         card::replace(call, None).await?;
     }
-    // Strangers can subscribe, and that changes no copy.
+    // Subscription requests, which even strangers can send, never affect a copy.
     let is_set = is_set && !matches!(request, NodeRequest::Subscribe { .. } | NodeRequest::Unsubscribe { .. });
     let lists_rooms = name == ns::BOOKMARKS && matches!(request, NodeRequest::Items { page: None, .. });
     let mut done = match requests::handle(call, request).await {
@@ -66,22 +68,23 @@ pub(crate) async fn handle(
         }) if lists_rooms && call.actor.is_owner => return Ok(bookmarks::none(&name)),
         handled => handled?,
     };
+
     let copied = match name.as_str() {
         ns::BOOKMARKS if is_set => bookmarks::copy(call, &mut done).await,
         ns::AVATAR_METADATA if is_set => avatar::copy(engine, call, &mut done).await,
         ns::VCARD4_NODE if is_set => card::copy(call).await,
         _ => Ok(()),
     };
-    // The node has changed in any case, and everybody must learn of that. The next change updates the copy, too.
+    // The node has already changed, so its notifications must still go out. The next write will repair the copy.
     if let Err(error) = copied {
         let condition = error.condition.as_str();
-        tracing::debug!(target: "pubsub", node = name, condition, "could not update the copy for older clients");
+        tracing::debug!(target: "pubsub", node = name, condition, "failed to update legacy copy");
     }
     Ok(done)
 }
 
-/// Makes the nodes equal to a vCard that is about to be stored. `is_whole`: whether a missing picture means that there is
-/// none.
+/// Updates the PEP nodes to match a vCard that is about to be stored. If `is_whole` is set, a missing photo removes the
+/// avatar.
 pub(crate) async fn set_card(
     engine: &Engine,
     call: &Call<'_>,
@@ -93,7 +96,7 @@ pub(crate) async fn set_card(
     Ok(done)
 }
 
-/// The parts of a vCard whose nodes the sender may read; `None` if there are none.
+/// Strips a vCard down to the parts whose PEP nodes the sender may read. Returns `None` if nothing is visible.
 pub(crate) async fn visible_card(call: &Call<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
     let photo = match card.find("PHOTO", ns::VCARD) {
         Some(photo) if avatar::may_read(call).await? => Some(photo.clone()),
@@ -106,37 +109,37 @@ pub(crate) async fn visible_card(call: &Call<'_>, card: Element) -> Result<Optio
     })
 }
 
-/// Whether the sender may see the vCard apart from its picture.
+/// Returns whether the sender may see the vCard fields other than the photo.
 pub(crate) async fn shows_names(call: &Call<'_>) -> Result<bool, StanzaError> {
     let Some(node) = find(call, ns::VCARD4_NODE).await? else {
         return Ok(true);
     };
-    // If vCards are for contacts only, the caller has checked that. Their nodes then have this access model without a wish
-    // of the user, and it would hide them from contacts who do not see the user's presence.
+    // If vCards are restricted to contacts, the caller has already enforced that. The presence access model is then a
+    // default rather than the user's choice, and would wrongly exclude contacts without a presence subscription.
     let is_for_contacts = !call.settings.has_public_cards && node.config.access == AccessModel::Presence;
     let is_contact = is_for_contacts && node.affiliation == Affiliation::None;
     Ok(!has_expired(&node) && (is_contact || call.check(Action::Read, &node).is_ok()))
 }
 
-/// Whether the item of a node has expired. Its copy is then for nobody.
+/// Returns whether a node's item has expired, in which case its legacy copy must be hidden as well.
 fn has_expired(node: &Node) -> bool {
     node.stored.items == 0 && node.config.item_expire != Limit::Max
 }
 
-/// A node, whatever the sender may do with it.
+/// Looks up a node without checking access.
 async fn find(call: &Call<'_>, name: &str) -> Result<Option<Node>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let found = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
     Ok(found.map(|(stored, relation)| Node::read(call.bare(), stored, &relation)))
 }
 
-/// Makes the node equal to bookmarks that are about to be stored as private XML.
+/// Updates the PEP node to match bookmarks that are about to be stored as private XML.
 pub(crate) async fn set_bookmarks(call: &Call<'_>, storage: &Element) -> Result<Done, StanzaError> {
     bookmarks::set(call, storage).await
 }
 
-/// Prepares an account whose client logs in: makes nodes of data that it only has in the old form, such as imported data,
-/// and reads the hash of its picture.
+/// Prepares an account at login: caches its avatar hash and creates PEP nodes for data that exists only in legacy form,
+/// for example after an import.
 pub(crate) async fn prepare(
     engine: &Engine,
     cx: &Context,
@@ -147,6 +150,7 @@ pub(crate) async fn prepare(
         let metadata = data.avatar_metadata.as_ref().and_then(|xml| tree::parse(xml, "").ok());
         engine.avatars.set_stored(&account.jid, config, metadata.as_ref());
     }
+
     let card = data
         .unconverted_vcard
         .as_ref()
@@ -158,9 +162,10 @@ pub(crate) async fn prepare(
     if !must_convert_card && !data.has_only_old_bookmarks {
         return Ok(());
     }
+
     let owner = Owner::account(account);
     let call = engine.call(cx, &owner, itself(account), None).await?;
-    // The old data is read again with the lock: another client of the account may just have changed it.
+    // Re-read the legacy data under the lock, since another of the account's clients may have just changed it.
     let _lock = engine.lock(&owner).await;
     if data.has_only_old_bookmarks
         && let Some(storage) = bookmarks::stored(&call).await?
@@ -173,7 +178,7 @@ pub(crate) async fn prepare(
     Ok(())
 }
 
-/// The account as the sender of a request.
+/// Returns the actor for a request made on the account's own behalf.
 pub(crate) fn itself(account: &Account) -> Actor {
     Actor {
         jid: account.jid.clone(),
@@ -183,7 +188,7 @@ pub(crate) fn itself(account: &Account) -> Actor {
     }
 }
 
-/// Payload of the last item of a node; `None` if there is none.
+/// Returns the payload of a node's last item, if any.
 async fn last_payload(call: &Call<'_>, name: &str) -> Result<Option<Element>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let Some((node, _)) = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)? else {
@@ -193,7 +198,7 @@ async fn last_payload(call: &Call<'_>, name: &str) -> Result<Option<Element>, St
     Ok(items.first().and_then(|item| tree::parse(&item.payload, "").ok()))
 }
 
-/// Publishes an item for the account. A new node is for everybody if vCards are.
+/// Publishes an item on the account's behalf. A newly created node gets open access if vCards are public.
 async fn publish(call: &Call<'_>, name: &str, id: &str, payload: Element) -> Result<Done, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let existing = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;

@@ -1,4 +1,4 @@
-//! XEP-0060 §5.7, §8.9: lists of affiliations, and their changes by owners.
+//! Listing and managing affiliations (XEP-0060 §5.7, §8.9).
 
 use std::collections::HashMap;
 
@@ -11,10 +11,10 @@ use storage::{PubsubAffiliation, PubsubChange, PubsubSubscription};
 use super::{check_address, check_entries, subscribe::about};
 use crate::{call::Call, node::Node, notification::Done, rights::Action};
 
-/// Maximum number of affiliations of one node.
+/// Maximum number of affiliations per node.
 const AFFILIATIONS_MAX: usize = 10_000;
 
-/// §5.7: the sender's affiliations, with all nodes or with one.
+/// Lists the sender's affiliations, optionally limited to one node (§5.7).
 pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
     let rows = match call.owner.jid.as_str() == call.bare() {
         true => of_account(call).await?,
@@ -38,7 +38,7 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, Sta
         .into())
 }
 
-/// The account owns all its nodes, without entries in the database.
+/// Synthesizes an account's owner affiliations with its PEP nodes, which are not stored in the database.
 async fn of_account(call: &Call<'_>) -> Result<Vec<PubsubAffiliation>, StanzaError> {
     const STEP: u32 = 200;
     let (pubsub, mut rows, mut after) = (call.cx.storage().pubsub(), Vec::new(), String::new());
@@ -60,7 +60,7 @@ fn owner(node: &str, jid: &str) -> PubsubAffiliation {
     }
 }
 
-/// §8.9.1: all affiliations with a node. The account that has the node is an owner without an entry in the database.
+/// Lists a node's affiliations, including the implicit owner of a PEP node (§8.9.1).
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
@@ -80,7 +80,7 @@ pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError
         .into())
 }
 
-/// §8.9.2: changes affiliations, all or none. Whoever may do nothing any more loses the subscriptions, too.
+/// Modifies affiliations atomically (§8.9.2). Outcasts also lose their subscriptions.
 pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliation)>) -> Result<Done, StanzaError> {
     check_entries(changes.len())?;
     let mut change = call.change().await?;
@@ -92,9 +92,10 @@ pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliat
             own.push(Subscription { address, row });
         }
     }
+
     let mut done = Done::default();
     for (jid, affiliation) in changes {
-        let stored = Some(affiliation.as_str()).filter(|_| affiliation != Affiliation::None);
+        let stored = if affiliation == Affiliation::None { None } else { Some(affiliation.as_str()) };
         if stored.is_some() {
             check_address(jid.bare_str())?;
         }
@@ -103,6 +104,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliat
         done.messages
             .extend(settle(call, &mut change, &node, own.unwrap_or_default(), affiliation).await?);
     }
+
     let rows = call.stored(change.affiliations(&node.stored).await)?;
     if rows.len() > AFFILIATIONS_MAX {
         let text = format!("a node can have at most {AFFILIATIONS_MAX} affiliations");
@@ -112,21 +114,22 @@ pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliat
     if call.owner.is_service() && !rows.iter().any(is_owner) {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "the node would have no owner",
+            "the node must have at least one owner",
         ));
     }
     call.commit(change).await?;
     Ok(done)
 }
 
-/// A subscription with its parsed address.
+/// A stored subscription with its parsed JID.
 struct Subscription {
     address: Jid,
     row: PubsubSubscription,
 }
 
-/// §8.7: adapts the subscriptions of an entity to its new affiliation. Those that wait for approval are approved if the
-/// entity may now read the node, and all end if it may do nothing. Returns messages for the subscribers.
+/// Updates an entity's subscriptions to match its new affiliation (§8.7), and returns the notices to send.
+///
+/// Pending subscriptions are approved if the entity can now read the node, and an outcast loses all of them.
 async fn settle(
     call: &Call<'_>,
     change: &mut PubsubChange,

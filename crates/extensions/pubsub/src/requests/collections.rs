@@ -1,4 +1,4 @@
-//! XEP-0248: collections of a service. Each node is in one collection at most, so they are trees.
+//! Collection nodes on a service (XEP-0248). A node has at most one parent, so collections form trees.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,11 @@ use crate::{
 
 /// Maximum number of nodes in one collection.
 const CHILDREN_MAX: u32 = 1_000;
-/// Maximum depth of a tree of collections.
+/// Maximum nesting depth of collections.
 const DEPTH_MAX: usize = 8;
 
-/// Finds the collection for a node, and checks whether the sender may add one. An empty name is no collection.
+/// Looks up a prospective parent collection and checks that the sender may add a child to it. Returns `None` for an
+/// empty name.
 pub(super) async fn find(call: &Call<'_>, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
     if name.is_empty() {
         return Ok(None);
@@ -43,7 +44,7 @@ pub(super) async fn find(call: &Call<'_>, change: &mut PubsubChange, name: &str)
     Ok(Some(collection))
 }
 
-/// Checks that a node would not contain itself.
+/// Checks that moving `node` into `collection` creates no cycle and stays within the depth limit.
 pub(super) async fn check_is_tree(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -58,18 +59,18 @@ pub(super) async fn check_is_tree(
         }
         above = call.stored(change.parent(&next).await)?;
     }
-    let text = "a collection cannot contain itself, and collections cannot be nested deeper";
+    let text = "a collection cannot contain itself or exceed the maximum nesting depth";
     Err(impossible(text))
 }
 
-/// The error for a change that collections do not allow.
+/// Builds the error for an invalid change to a collection.
 pub(super) fn impossible(text: &'static str) -> StanzaError {
     let mut error = StanzaError::from(Problem::ImpossibleCollection);
     error.text = Some(text.into());
     error
 }
 
-/// §5.1: notification for the subscribers of a collection that has a new node.
+/// Builds the notification that `child` was added to a collection (§5.1).
 pub(super) async fn associated(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -79,7 +80,7 @@ pub(super) async fn associated(
     notification(call, change, collection, Event::Associated(child.to_owned())).await
 }
 
-/// §5.1: notification for the subscribers of a collection that has lost a node.
+/// Builds the notification that `child` was removed from a collection (§5.1).
 pub(super) async fn dissociated(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -100,7 +101,7 @@ async fn notification(
     Ok(Some(Notification { node, event, audience }))
 }
 
-/// The collection with this name, without a check of rights. An empty name is no collection.
+/// Looks up a collection without checking access. Returns `None` for an empty name.
 pub(super) async fn named(call: &Call<'_>, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
     match name {
         "" => Ok(None),
@@ -108,7 +109,7 @@ pub(super) async fn named(call: &Call<'_>, change: &mut PubsubChange, name: &str
     }
 }
 
-/// Field with the nodes of a collection, for its configuration form; `None` for other nodes.
+/// Builds the configuration form field that lists a collection's children. Returns `None` for leaf nodes.
 pub(super) async fn children_field(call: &Call<'_>, node: &Node) -> Result<Option<Field>, StanzaError> {
     if node.config.kind != NodeKind::Collection {
         return Ok(None);
@@ -119,8 +120,7 @@ pub(super) async fn children_field(call: &Call<'_>, node: &Node) -> Result<Optio
     Ok(Some(field.values_from(names)))
 }
 
-/// §7.2: adds and removes nodes, so that the collection has those that the form names. Forms without the field change
-/// nothing.
+/// Updates a collection's children to match the form (§7.2). Does nothing if the form omits the children field.
 pub(super) async fn set_children(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -129,12 +129,13 @@ pub(super) async fn set_children(
     form: &Form,
 ) -> Result<Vec<Notification>, StanzaError> {
     let mut notifications = Vec::new();
-    let Some(field) = form
-        .find(CHILDREN)
-        .filter(|_| collection.config.kind == NodeKind::Collection)
-    else {
+    if collection.config.kind != NodeKind::Collection {
+        return Ok(notifications);
+    }
+    let Some(field) = form.find(CHILDREN) else {
         return Ok(notifications);
     };
+
     let wanted: BTreeSet<&str> = field
         .values
         .iter()
@@ -147,6 +148,7 @@ pub(super) async fn set_children(
         return Ok(notifications);
     }
     check_changes(changed)?;
+
     let audience = call.stored(Audience::read(change, collection).await)?;
     let notification = |event| Notification {
         node: collection.clone(),

@@ -1,4 +1,4 @@
-//! XEP-0060 §8.2, §8.3: configuration of nodes.
+//! Node configuration (XEP-0060 §8.2, §8.3).
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{
     rights::Action,
 };
 
-/// §8.2.1: the configuration as a form.
+/// Returns a node's configuration form (§8.2.1).
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let mut form = node.config.to_form(FormKind::Form);
@@ -28,7 +28,7 @@ pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError
     Ok(owner_answer(configure.child(form.to_element())).into())
 }
 
-/// §8.3: the configuration of a new node.
+/// Returns the default configuration for new nodes (§8.3).
 pub(super) fn default(call: &Call<'_>, kind: NodeKind) -> Result<Done, StanzaError> {
     if call.is_stranger() {
         return Err(Condition::ItemNotFound.into());
@@ -45,7 +45,7 @@ fn owner_answer(content: Element) -> Element {
     Element::new("pubsub", ns::PUBSUB_OWNER).child(content)
 }
 
-/// §8.2.4: takes over a submitted form. Without one, nothing changes.
+/// Applies a submitted configuration form (§8.2.4). Does nothing if `form` is `None`.
 pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Result<Done, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let Some(form) = form else { return Ok(Done::default()) };
@@ -56,13 +56,14 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
         }
         NodeKind::Leaf => Vec::new(),
     };
+
     let mut change = call.change().await?;
     let mut node = call.node(&mut change, name, Action::Manage).await?;
     let before = node.config.clone();
     create::apply(&mut node.config, form)?;
     create::check_config(call, name, &node.config)?;
     if node.config.kind != before.kind {
-        return Err(collections::impossible("the kind of a node cannot change"));
+        return Err(collections::impossible("the node type cannot be changed"));
     }
 
     let mut notifications = Vec::new();
@@ -79,6 +80,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
             new
         }
     };
+
     let stored = node.config.to_stored(&base_config(&call.owner.stored.jid));
     let parent = new.as_ref().map(|collection| &collection.stored);
     call.stored(change.configure(&node.stored, &stored, parent).await)?;
@@ -103,7 +105,8 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
     Ok(Done::default().with(notifications))
 }
 
-/// Removes the oldest items if the node keeps fewer now. Those who have seen them are told, at least of the newest ones.
+/// Removes the oldest items if the node's item limit was lowered. Returns retraction notifications for at most
+/// `CHANGES_MAX` of the newest removed items.
 async fn remove_surplus(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -124,7 +127,7 @@ async fn remove_surplus(
     Ok(notifications.collect())
 }
 
-/// Lifetime of an item; `None`: for ever.
+/// Returns the item lifetime, or `None` if items never expire.
 pub(super) fn lifetime(config: &NodeConfig) -> Option<Duration> {
     match config.item_expire {
         Limit::Max => None,
@@ -132,7 +135,7 @@ pub(super) fn lifetime(config: &NodeConfig) -> Option<Duration> {
     }
 }
 
-/// Number of items that a node keeps. One that does not store items has the last one, for new subscribers.
+/// Returns how many items a node retains. A non-persistent node still keeps its last item for new subscribers.
 pub(super) fn stored_items(config: &NodeConfig, most: u32) -> u32 {
     match config.persists_items {
         true => config.max_items.within(most),

@@ -1,4 +1,4 @@
-//! XEP-0060 §8.1: creation of nodes, also by the first publication (§7.1.4).
+//! Node creation, both explicit (XEP-0060 §8.1) and automatic on first publish (§7.1.4).
 
 use protocol::{
     Condition, Element, StanzaError, ns,
@@ -20,7 +20,7 @@ use crate::{
     random_id,
 };
 
-/// Creates a node. Without a name the server chooses one.
+/// Creates a node, generating a name if none is given (an instant node).
 pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&Form>) -> Result<Done, StanzaError> {
     check_may_create(call)?;
     let is_instant = name.is_none();
@@ -29,9 +29,11 @@ pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&For
     if let Some(form) = form {
         apply(&mut config, form)?;
     }
+
     let mut change = call.change().await?;
     let (node, notifications) = create(call, &mut change, &name, config).await?;
     call.commit(change).await?;
+
     let create = Element::new("create", ns::PUBSUB).attr("node", node.name());
     let answer = is_instant.then(|| Element::new("pubsub", ns::PUBSUB).child(create));
     Ok(Done {
@@ -41,7 +43,7 @@ pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&For
     .with(notifications))
 }
 
-/// Creates a missing node of the account that publishes to it, as the publish options say.
+/// Auto-creates a PEP node on first publish, using the publish options as its configuration.
 pub(super) async fn automatically(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -60,7 +62,7 @@ pub(super) async fn automatically(
     Ok(node)
 }
 
-/// Everybody creates nodes at their own account, and the users of this server at its services.
+/// Allows users to create nodes on their own account, and local users to create them on a service.
 fn check_may_create(call: &Call<'_>) -> Result<(), StanzaError> {
     match call.actor.is_owner || (call.owner.is_service() && call.actor.is_account) {
         true => Ok(()),
@@ -68,7 +70,7 @@ fn check_may_create(call: &Call<'_>) -> Result<(), StanzaError> {
     }
 }
 
-/// Configuration of a new node, if the client does not say anything else.
+/// Returns the configuration for a new node before the client's form is applied.
 pub(super) fn new_config(call: &Call<'_>, name: &str) -> NodeConfig {
     match call.owner.is_service() {
         true => base_config(&call.owner.stored.jid),
@@ -76,16 +78,16 @@ pub(super) fn new_config(call: &Call<'_>, name: &str) -> NodeConfig {
     }
 }
 
-/// Takes over the values of a submitted form.
+/// Applies a submitted form to `config`, ignoring unknown fields.
 pub(super) fn apply(config: &mut NodeConfig, form: &Form) -> Result<(), StanzaError> {
     let applied = config.apply(form, Unknown::Ignored);
     applied.map_err(|bad| {
-        let text = format!("the field {} has a value that is not possible", bad.0);
+        let text = format!("invalid value for field {}", bad.0);
         StanzaError::with_text(Condition::NotAcceptable, text)
     })
 }
 
-/// Checks what the form alone does not tell.
+/// Enforces the PEP-specific restrictions that form validation cannot check.
 pub(super) fn check_config(call: &Call<'_>, name: &str, config: &NodeConfig) -> Result<(), StanzaError> {
     if call.owner.is_service() {
         return Ok(());
@@ -96,7 +98,7 @@ pub(super) fn check_config(call: &Call<'_>, name: &str, config: &NodeConfig) -> 
     if known_nodes::is_private(name) && config.access != AccessModel::Whitelist {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
-            "this node has private data: only the access model whitelist is possible",
+            "this node holds private data, so its access model must be whitelist",
         ));
     }
     Ok(())
@@ -117,6 +119,7 @@ async fn create(
             format!("you have created {} nodes, which is the maximum", usage.nodes),
         ));
     }
+
     let collection = collections::find(call, change, &config.collection).await?;
     let stored = config.to_stored(&base_config(&call.owner.stored.jid));
     let parent = collection.as_ref().map(|collection| &collection.stored);
@@ -126,6 +129,7 @@ async fn create(
         let owner = Affiliation::Owner.as_str();
         call.stored(change.affiliate(&stored, creator, Some(owner)).await)?;
     }
+
     let node = Node {
         stored,
         config,

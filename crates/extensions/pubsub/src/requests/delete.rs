@@ -1,4 +1,4 @@
-//! XEP-0060 §8.4, §8.5: deletion of nodes, and of all their items.
+//! Deleting and purging nodes (XEP-0060 §8.4, §8.5).
 
 use protocol::{
     StanzaError,
@@ -12,7 +12,7 @@ use crate::{
     rights::Action,
 };
 
-/// §8.4: deletes a node. `successor` is the URI of the node that replaces it.
+/// Deletes a node (§8.4). `successor` is the URI of the node that replaces it.
 pub(super) async fn delete(call: &Call<'_>, name: &str, successor: Option<String>) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;
@@ -29,7 +29,7 @@ pub(super) async fn delete(call: &Call<'_>, name: &str, successor: Option<String
     Ok(Done::default().with(deleted).with(dissociated))
 }
 
-/// §8.5: removes all items.
+/// Removes all items from a node (§8.5).
 pub(super) async fn purge(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;

@@ -1,4 +1,4 @@
-//! XEP-0060 §6.5: reading of items, by id or page by page (XEP-0059).
+//! Item retrieval (XEP-0060 §6.5), by ID or with pagination (XEP-0059).
 
 use protocol::{
     Condition, Element, StanzaError, ns,
@@ -17,20 +17,20 @@ use crate::{
     rights::Action,
 };
 
-/// Maximum number of items in one answer.
+/// Maximum number of items per response.
 const ITEMS_MAX: u32 = 1_000;
-/// Size of the tags around an item, in bytes.
+/// Size of the markup that wraps each item.
 const TAGS_BYTES: usize = 40;
-/// Factor by which the trees of the payloads in an answer may be larger than [`Call::answer_bytes`].
+/// Factor by which a response's parsed payload trees may exceed [`Call::answer_bytes`].
 const TREE_FACTOR: usize = 6;
-/// Number of items that are read at a time if all would be too many bytes.
+/// Number of items fetched per query when a node is too large to load in full.
 const STEP: u32 = 16;
-/// Number of ids that are looked up at a time.
+/// Number of IDs looked up per query.
 const IDS_AT_ONCE: usize = 8;
-/// Maximum number of ids in one request.
+/// Maximum number of IDs per request.
 const IDS_MAX: usize = 1_000;
 
-/// Answers with the wanted items, the oldest first. Without ids or a page these are the newest ones.
+/// Returns the requested items, oldest first. Without IDs or a page request, returns the most recent items.
 pub(super) async fn run(
     call: &Call<'_>,
     name: &str,
@@ -42,6 +42,7 @@ pub(super) async fn run(
     if node.config.kind == NodeKind::Collection {
         return Err(unsupported("retrieve-items"));
     }
+
     let is_paged = page.is_some();
     let page = page.unwrap_or(PageRequest {
         max: max_items,
@@ -49,11 +50,12 @@ pub(super) async fn run(
     });
     let mut items = find(call, &node, ids, &page).await?;
     if items.is_empty() && node.stored.items > 0 {
-        // The node may have changed since the rights were checked. Then its items are not read.
+        // Storage returns no items if the node has changed since the access check, so check again and retry.
         node = call.read(name, Action::Read).await?;
         items = find(call, &node, ids, &page).await?;
     }
-    // §6.5.4: the answer says so if it has fewer items than were asked for.
+
+    // §6.5.4: the response must indicate when the list is truncated.
     let wanted = node.stored.items.min(max_items.map_or(u64::MAX, u64::from));
     let is_cut = ids.is_empty() && (items.len() as u64) < wanted;
     let info = (is_paged || is_cut).then(|| page_info(&node, &page, &items));
@@ -67,7 +69,7 @@ pub(super) async fn run(
     Ok(answer.children_from(info.iter().map(PageInfo::to_element)).into())
 }
 
-/// A stored item as others see it.
+/// Converts a stored item to its wire representation.
 pub(crate) fn published(config: &NodeConfig, item: PubsubItem) -> PublishedItem {
     PublishedItem {
         id: item.id,
@@ -103,16 +105,16 @@ async fn position(call: &Call<'_>, node: &Node, id: &str) -> Result<i64, StanzaE
 
 async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<PubsubItem>, StanzaError> {
     if ids.len() > IDS_MAX {
-        let text = format!("one request can name at most {IDS_MAX} items");
+        let text = format!("a request can list at most {IDS_MAX} items");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text));
     }
     let pubsub = call.cx.storage().pubsub();
     let mut items = Vec::new();
     for ids in ids.chunks(IDS_AT_ONCE) {
         items.extend(call.stored(pubsub.items_by_id(&node.stored, ids).await)?);
-        // Such a list cannot be cut, so it may be longer.
+        // An explicit list cannot be truncated, so allow twice the usual size.
         if items.len() > 1 && size(&items) > call.answer_bytes() * 2 {
-            let text = "these items are too large for one answer; request fewer at a time";
+            let text = "these items are too large for one response; request fewer at a time";
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
         }
     }
@@ -121,7 +123,7 @@ async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<Pubs
     Ok(items)
 }
 
-/// Reads items until there are enough, or enough bytes.
+/// Reads items from `start` until it reaches `limit` or the response size limit.
 async fn by_position(
     call: &Call<'_>,
     node: &Node,
@@ -157,7 +159,7 @@ async fn by_position(
     }
 }
 
-/// Removes the items at the far end of the page that do not fit into the answer. One is always left.
+/// Drops items from the far end of the page until it fits in `max_bytes`, always keeping at least one.
 fn cut(mut items: Vec<PubsubItem>, start: ItemStart, max_bytes: usize) -> Vec<PubsubItem> {
     let mut bytes = 0;
     let mut fits = |item: &&PubsubItem| {
@@ -181,13 +183,14 @@ fn size(items: &[PubsubItem]) -> usize {
     items.iter().map(size_of_item).sum()
 }
 
-/// Size of an item for the limits of an answer. One with very many tags counts more, because it is parsed into a tree.
+/// Returns an item's cost against the response size limit. Tag-heavy payloads cost more, because they are parsed into a
+/// tree.
 fn size_of_item(item: &PubsubItem) -> usize {
     let payload = item.payload.len().max(tree::overhead(&item.payload) / TREE_FACTOR);
     payload + item.id.len() + item.publisher.len() + TAGS_BYTES
 }
 
-/// XEP-0059: where the page is in the list.
+/// Builds the result set metadata for a page (XEP-0059).
 fn page_info(node: &Node, page: &PageRequest, items: &[PubsubItem]) -> PageInfo {
     let index = match page.start {
         PageStart::First => Some(0),

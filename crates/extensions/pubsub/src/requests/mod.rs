@@ -1,5 +1,7 @@
-//! Requests about nodes: one file for each kind. Each checks the sender's rights, changes the nodes in one transaction,
-//! and returns the answer with the notifications to send.
+//! Request handlers, one module per kind of request.
+//!
+//! Each handler authorizes the sender, makes its changes in a single transaction, and returns the response along with
+//! the notifications to send.
 
 mod affiliations;
 mod collections;
@@ -19,12 +21,13 @@ use crate::{call::Call, notification::Done};
 
 pub(crate) use {items::published, subscribe::about};
 
-/// Maximum number of items that one request publishes or removes, and of nodes that it moves. Each causes a notification for
+/// Maximum number of items published or retracted, or nodes moved, in one request. Each one triggers a notification to
 /// every subscriber.
 pub(crate) const CHANGES_MAX: usize = 100;
-/// Maximum number of affiliations or subscriptions that one request changes. Other changes of the node wait meanwhile.
+/// Maximum number of affiliations or subscriptions changed in one request, which blocks other writes to the node while
+/// it runs.
 const ENTRIES_MAX: usize = 1_000;
-/// Maximum length of an address with an affiliation or a subscription, in bytes. The lists of a node are read as a whole.
+/// Maximum length of an affiliated or subscribed JID. Needed because a node's lists are loaded in full.
 const ADDRESS_BYTES_MAX: usize = 256;
 
 /// Checks the number of items or nodes that a request changes.
@@ -41,11 +44,11 @@ fn check_count(count: usize, max: usize, things: &str) -> Result<(), StanzaError
     if count <= max {
         return Ok(());
     }
-    let text = format!("one request can change at most {max} {things}; send several requests");
+    let text = format!("a request can change at most {max} {things}; split it into several requests");
     Err(StanzaError::with_text(Condition::PolicyViolation, text))
 }
 
-/// Handles a request.
+/// Dispatches a request to its handler.
 pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Done, StanzaError> {
     match request {
         NodeRequest::Items {
@@ -78,10 +81,10 @@ pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Done
     }
 }
 
-/// Refuses an address that is too long for the lists of a node.
+/// Rejects a JID that is too long for a node's affiliation or subscription list.
 fn check_address(address: &str) -> Result<(), StanzaError> {
     if address.len() > ADDRESS_BYTES_MAX {
-        let text = format!("an address in the lists of a node may have at most {ADDRESS_BYTES_MAX} bytes");
+        let text = format!("an affiliated or subscribed JID must be at most {ADDRESS_BYTES_MAX} bytes");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text));
     }
     Ok(())

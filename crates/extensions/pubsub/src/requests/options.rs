@@ -1,4 +1,4 @@
-//! XEP-0060 §6.3, §6.4: options of subscriptions.
+//! Subscription options (XEP-0060 §6.3, §6.4).
 
 use protocol::{
     Condition, Element, Jid, StanzaError, ns,
@@ -10,7 +10,7 @@ use protocol::{
 
 use crate::{call::Call, notification::Done, rights::Action};
 
-/// §6.3.2: the options as a form.
+/// Returns a subscription's options form (§6.3.2).
 pub(super) async fn get(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, StanzaError> {
     let node = call.read(name, Action::Subscribe).await?;
     call.check_own(&node, jid, Condition::Forbidden)?;
@@ -29,7 +29,7 @@ pub(super) async fn get(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, 
     Ok(Element::new("pubsub", ns::PUBSUB).child(element).into())
 }
 
-/// §6.3.7: new options.
+/// Updates a subscription's options (§6.3.7).
 pub(super) async fn set(call: &Call<'_>, name: &str, jid: &Jid, form: &Form) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
     let node = call.find(&mut change, name).await?.ok_or(Condition::ItemNotFound)?;
@@ -38,6 +38,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, jid: &Jid, form: &Form) -> 
         call.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     };
+
     let mut options = SubscriptionOptions::of_stored(&row.options);
     options.apply(form)?;
     row.options = options.to_stored();
@@ -46,7 +47,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, jid: &Jid, form: &Form) -> 
     Ok(Done::default())
 }
 
-/// §6.4: options of a new subscription.
+/// Returns the default options for new subscriptions (§6.4).
 pub(super) fn default(call: &Call<'_>) -> Result<Done, StanzaError> {
     if call.is_stranger() {
         return Err(Condition::ItemNotFound.into());

@@ -1,4 +1,4 @@
-//! XEP-0060 §7.1: publication of items.
+//! Publishing items (XEP-0060 §7.1).
 
 use protocol::{
     Condition, Element, StanzaError, ns,
@@ -23,18 +23,18 @@ use crate::{
     strangers::ITEM_BYTES,
 };
 
-/// Usual size of a notification without its payload, in bytes.
+/// Typical size of a notification, excluding its payload.
 const NOTIFICATION_BYTES: usize = 256;
 
-/// An item that is complete and checked.
+/// A validated item with an assigned ID.
 struct Item {
     id: String,
     payload: Option<Element>,
-    /// XML of the payload; empty if there is none.
+    /// The serialized payload, or empty if there is none.
     xml: String,
 }
 
-/// Publishes items, all or none. `options`: what the configuration must be (§7.1.5).
+/// Publishes items atomically. `options` are preconditions on the node's configuration (§7.1.5).
 pub(super) async fn run(
     call: &Call<'_>,
     name: &str,
@@ -52,7 +52,8 @@ pub(super) async fn run(
         }
         None => create::automatically(call, &mut change, name, options).await?,
     };
-    // Whoever may not publish learns nothing about the node.
+
+    // Report item errors only after the access check, so unauthorized senders learn nothing about the node.
     let items = items?;
     check_fits_node(call, &node, &items)?;
     check_changes(items.len())?;
@@ -74,11 +75,11 @@ pub(super) async fn run(
     Ok(Done::from(answer).with(notifications))
 }
 
-/// Completes an item.
+/// Checks an item's size and generates an ID if it has none.
 fn check_item(call: &Call<'_>, item: NewItem) -> Result<Item, StanzaError> {
     let xml = item.payload.as_ref().map(Element::to_xml).unwrap_or_default();
     if xml.len() > call.settings.item_bytes {
-        let text = format!("an item can have at most {} bytes", call.settings.item_bytes);
+        let text = format!("an item must be at most {} bytes", call.settings.item_bytes);
         let mut error = StanzaError::from(Problem::PayloadTooBig);
         error.text = Some(text.into());
         return Err(error);
@@ -90,7 +91,7 @@ fn check_item(call: &Call<'_>, item: NewItem) -> Result<Item, StanzaError> {
     })
 }
 
-/// §7.1.5: compares the configuration with what the publisher expects.
+/// Checks the node's configuration against the publisher's preconditions (§7.1.5).
 fn check_options(node: &Node, options: Option<&Form>) -> Result<(), Problem> {
     match options.map(|options| node.config.meets(options)) {
         None | Some(Ok(true)) => Ok(()),
@@ -99,10 +100,10 @@ fn check_options(node: &Node, options: Option<&Form>) -> Result<(), Problem> {
     }
 }
 
-/// §7.1.3: whether the node takes these items.
+/// Checks that the node accepts these items (§7.1.3).
 fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), Problem> {
     let config = &node.config;
-    // A node without items only says that something has happened.
+    // A transient, notification-only node carries no items.
     let has_items = config.persists_items || config.delivers_payloads;
     match (config.kind, items) {
         (NodeKind::Collection, _) => Err(Problem::ItemForbidden),
@@ -124,7 +125,7 @@ fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), P
     }
 }
 
-/// Stores the items. Returns the ids of older items that had to go, if subscribers learn of that.
+/// Stores the items. Returns the IDs of older items that were evicted, if subscribers should be notified of them.
 async fn store(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -135,15 +136,16 @@ async fn store(
     if !config.persists_items && config.last_item == LastItem::Never {
         return Ok(Vec::new());
     }
+
     let most = stored_items(config, call.settings.max_items);
     let manages = call.check(Action::Manage, node).is_ok();
     let mut count = node.stored.items;
     for item in items {
         let publisher = call.stored(change.publisher(&node.stored, &item.id).await)?;
         match publisher {
-            // An item that is only there for new subscribers is in nobody's way.
+            // An item kept only for new subscribers can always be replaced.
             _ if !config.persists_items => {}
-            // Others must not replace an item and appear as its author.
+            // Publishers must not overwrite each other's items and appear as the author.
             Some(publisher) if !manages && publisher != call.bare() => return Err(Condition::Forbidden.into()),
             Some(_) => {}
             None if config.node_full == NodeFull::Reject && count >= u64::from(most) => {
@@ -159,15 +161,16 @@ async fn store(
         };
         call.stored(change.put(&node.stored, &new).await)?;
     }
+
     let mut removed = call.remove_own_surplus(change, node, count, most).await?;
     removed.extend(call.stored(change.trim(&node.stored, most).await)?);
     check_quota(call, change, node).await?;
-    // A node with one item shows its last value. To replace that is no removal.
+    // A single-item node holds a current value, so replacing it is not a retraction.
     let is_told = config.notifies_retract && config.node_full == NodeFull::RetractOldest && most > 1;
     Ok(if is_told { removed } else { Vec::new() })
 }
 
-/// Checks the space that the nodes of this node's creator take.
+/// Enforces the storage quota across all nodes with the same creator.
 async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<(), StanzaError> {
     let usage = call.stored(change.usage(&node.stored.creator).await)?;
     if usage.bytes <= call.settings.max_bytes {
@@ -175,13 +178,13 @@ async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) ->
     }
     ITEM_BYTES.count_refusal();
     let text = format!(
-        "the published items would take {} bytes, and {} are allowed; remove old items first",
+        "published items would use {} bytes, but the limit is {}; remove old items first",
         usage.bytes, call.settings.max_bytes
     );
     Err(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
 
-/// §7.1.2: the ids of the published items.
+/// Builds the response, which lists the published item IDs (§7.1.2).
 fn answer(node: &Node, items: &[Item]) -> Element {
     let items = items
         .iter()
@@ -190,7 +193,7 @@ fn answer(node: &Node, items: &[Item]) -> Element {
     Element::new("pubsub", ns::PUBSUB).child(publish.children_from(items))
 }
 
-/// Each item is an event of its own, because some clients read only the first one of a notification.
+/// Returns one event per item, because some clients read only the first item in a notification.
 fn events(call: &Call<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item = Event> + use<> {
     let nothing = items.is_empty().then_some(Event::Published(None));
     let publisher = (node.config.item_reply == ItemReply::Publisher).then(|| call.bare().to_owned());
@@ -199,7 +202,7 @@ fn events(call: &Call<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item 
         Event::Published(Some(PublishedItem {
             id: item.id,
             publisher: publisher.clone(),
-            payload: item.payload.filter(|_| delivers_payloads),
+            payload: if delivers_payloads { item.payload } else { None },
         }))
     });
     nothing.into_iter().chain(published)

@@ -1,4 +1,4 @@
-//! XEP-0060 §7.2: removal of items.
+//! Item retraction (XEP-0060 §7.2).
 
 use protocol::{
     Condition, StanzaError,
@@ -12,7 +12,8 @@ use crate::{
     rights::Action,
 };
 
-/// Removes items. Publishers remove their own ones, owners all. `notifies`: whether subscribers get a notification in any case.
+/// Retracts items. Publishers may retract their own items, and owners may retract any. `notifies` forces notifications
+/// even if the node has retraction notices disabled.
 pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: bool) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
     let node = call.node(&mut change, name, Action::Publish).await?;
@@ -20,6 +21,7 @@ pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: b
         return Err(unsupported("persistent-items"));
     }
     check_changes(ids.len())?;
+
     let manages = call.check(Action::Manage, &node).is_ok();
     for id in ids {
         let publisher = call.stored(change.publisher(&node.stored, id).await)?;
@@ -31,6 +33,7 @@ pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: b
     }
     let audience = call.stored(Audience::read(&mut change, &node).await)?;
     call.commit(change).await?;
+
     if !notifies && !node.config.notifies_retract {
         return Ok(Done::default());
     }

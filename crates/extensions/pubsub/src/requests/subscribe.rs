@@ -1,4 +1,4 @@
-//! XEP-0060 §6.1, §6.2: start and end of subscriptions.
+//! Subscribing and unsubscribing (XEP-0060 §6.1, §6.2).
 
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError, ns,
@@ -19,11 +19,10 @@ use crate::{
     rights::Action,
 };
 
-/// Maximum number of subscriptions of one entity to one node, with different resources. Otherwise one could take the
-/// places of all others.
+/// Maximum number of subscriptions to a node across one entity's resources, so that it cannot take every slot.
 const OWN_MAX: u64 = 20;
 
-/// §6.1: subscribes an address of the sender. Its last item follows, if the node is configured so.
+/// Subscribes one of the sender's JIDs (§6.1), then sends the last item if the node is configured to.
 pub(super) async fn subscribe(
     call: &Call<'_>,
     name: &str,
@@ -35,12 +34,13 @@ pub(super) async fn subscribe(
     call.check_own(&node, jid, Problem::InvalidJid)?;
     super::check_address(jid.as_str())?;
     if call.actor.is_guest {
-        let text = "the address of a guest does not last";
+        let text = "guests cannot subscribe because their addresses are temporary";
         return Err(StanzaError::with_text(Condition::Forbidden, text));
     }
     if !node.config.allows_subscriptions {
         return Err(unsupported("subscribe"));
     }
+
     let existing = call.stored(change.subscription(&node.stored, jid.as_str()).await)?;
     let (state, mut options) = match &existing {
         Some(row) => (
@@ -58,6 +58,7 @@ pub(super) async fn subscribe(
     if let Some(form) = form {
         options.apply(form)?;
     }
+
     let row = PubsubSubscription {
         node: name.to_owned(),
         jid: jid.to_string(),
@@ -70,6 +71,7 @@ pub(super) async fn subscribe(
         None => to_owners(call, &mut change, &node, jid, state).await?,
     };
     call.commit(change).await?;
+
     let mut done = Done::from(Element::new("pubsub", ns::PUBSUB).child(element(ns::PUBSUB, &row)));
     done.to_owners = to_owners;
     if state == SubscriptionState::Subscribed {
@@ -79,7 +81,8 @@ pub(super) async fn subscribe(
     Ok(done)
 }
 
-/// State of a new subscription: an owner must approve it if the sender could not read the node otherwise.
+/// Checks the subscription limits and returns a new subscription's state, which is pending unless the sender can
+/// already read the node.
 async fn first_state(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -97,13 +100,13 @@ async fn first_state(
     })
 }
 
-/// §6.2: ends a subscription of the sender.
+/// Removes one of the sender's subscriptions (§6.2).
 pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
     let node = call.find(&mut change, name).await?.ok_or(Condition::ItemNotFound)?;
     call.check_own(&node, jid, Condition::Forbidden)?;
     if !call.stored(change.unsubscribe(&node.stored, jid.as_str()).await)? {
-        // Strangers must not find out that there is such a node.
+        // Strangers must not learn that the node exists.
         call.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
@@ -115,7 +118,7 @@ pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Resul
     })
 }
 
-/// Messages for the owners of a node: a request for approval, or a notification if they want it.
+/// Builds the messages for a node's owners: an approval request, or a subscription notice if those are enabled.
 async fn to_owners(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -128,13 +131,14 @@ async fn to_owners(
         return Ok(None);
     }
     match (is_request, call.owner.is_service()) {
-        // These are headlines of the service, and no more trusted than any stranger's.
+        // No charge needed: these are headlines from the service, which get no more trust than any stranger's.
         (false, true) => {}
         _ if call.charge_request(node) => {}
-        // Only the service has a list of the subscriptions that wait (§8.7).
+        // Reject, because only a service lets owners retrieve pending subscriptions later (§8.7).
         (true, false) => return Err(Problem::TooManySubscriptions.into()),
         _ => return Ok(None),
     }
+
     let audience = call.stored(Audience::read(change, node).await)?;
     let from = &call.owner.jid;
     let others = audience.owners().filter_map(|owner| owner.parse::<Jid>().ok());
@@ -149,26 +153,26 @@ async fn to_owners(
     }))
 }
 
-/// §8.8.4: tells somebody that the state of a subscription has changed.
+/// Builds a notice that the subscription state of `jid` has changed (§8.8.4).
 pub(crate) fn about(from: &Jid, to: &Jid, node: &str, jid: &Jid, state: SubscriptionState) -> Stanza {
     let event = Event::Subscription(jid.clone(), state).to_element(node);
     let message = Stanza::message(MessageType::Headline).id(&random_id());
     message.from(from.clone()).to(to.clone()).child(&event)
 }
 
-/// The last item for new subscribers, as a message without a recipient; `None` if they get none.
+/// Builds the unaddressed last-item notification for new subscribers, if they should receive one.
 pub(super) async fn last_item(call: &Call<'_>, node: &Node) -> Option<Stanza> {
     if node.config.last_item == LastItem::Never {
         return None;
     }
     let pubsub = call.cx.storage().pubsub();
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await;
-    // The subscription is stored already, so an error must not reach the sender.
+    // The subscription is already committed, so an error here must not fail the request.
     let item = call.stored(found).ok()?.into_iter().next()?;
     Some(last_items::message(&call.owner.jid, node, item))
 }
 
-/// A subscription as XML. `ns` is the namespace of its parent.
+/// Builds a `<subscription/>` element in its parent's namespace `ns`.
 pub(super) fn element(ns: &str, row: &PubsubSubscription) -> Element {
     Element::new("subscription", ns)
         .attr("node", &row.node)

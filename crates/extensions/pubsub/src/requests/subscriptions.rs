@@ -1,4 +1,4 @@
-//! XEP-0060 §5.6, §8.8: lists of subscriptions, and their changes by owners.
+//! Listing and managing subscriptions (XEP-0060 §5.6, §8.8).
 
 use protocol::{
     Condition, Element, Jid, StanzaError, ns,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{call::Call, notification::Done, rights::Action};
 
-/// §5.6: the sender's subscriptions, to all nodes or to one.
+/// Lists the sender's subscriptions, optionally limited to one node (§5.6).
 pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let rows = call.stored(pubsub.subscriptions_of(&call.owner.stored.jid, call.bare(), node).await)?;
@@ -24,7 +24,7 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, Sta
     Ok(Element::new("pubsub", ns::PUBSUB).child(list).into())
 }
 
-/// §8.8.1: all subscriptions to a node. Those that wait for approval are shown by other means.
+/// Lists a node's subscriptions (§8.8.1). Pending ones are omitted, since they are retrieved separately.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
@@ -43,8 +43,8 @@ pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError
         .into())
 }
 
-/// §8.8.2: changes subscriptions, all or none. Their subscribers are told. Nobody is subscribed by somebody whom they
-/// have blocked.
+/// Modifies subscriptions atomically and notifies the affected subscribers (§8.8.2). Users who have blocked the sender
+/// are never subscribed.
 pub(super) async fn set(
     call: &Call<'_>,
     name: &str,
@@ -53,6 +53,7 @@ pub(super) async fn set(
     check_entries(changes.len())?;
     call.read(name, Action::Manage).await?;
     let changes = without_blocked(call, changes).await?;
+
     let mut change = call.change().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;
     let mut count = call.stored(change.count_subscriptions(&node.stored).await)?;
@@ -95,7 +96,8 @@ pub(super) async fn set(
         done.messages.push(about(&call.owner.jid, &jid, name, &jid, state));
     }
     call.commit(change).await?;
-    // Whoever has waited for an approval is a new subscriber, and gets the last item.
+
+    // Approved requesters are new subscribers, so they receive the last item.
     if !approved.is_empty()
         && let Some(last) = last_item(call, &node).await
     {
@@ -105,7 +107,7 @@ pub(super) async fn set(
     Ok(done)
 }
 
-/// Leaves out subscriptions of users who have blocked the sender.
+/// Drops changes that would subscribe a user who has blocked the sender.
 async fn without_blocked(
     call: &Call<'_>,
     mut changes: Vec<(Jid, SubscriptionState)>,

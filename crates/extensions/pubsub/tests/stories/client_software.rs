@@ -1,4 +1,4 @@
-//! Requests as chat clients send them. Each story follows the source code of the client.
+//! Compatibility with real clients. Each story replays requests taken from a client's source code.
 
 use protocol::{
     ns,
@@ -12,14 +12,14 @@ use crate::{JULIET, ROMEO, ask, does, form, get, interested, owner_get, owner_se
 const HERS: &str = "juliet@localhost";
 const DEVICES: &str = "eu.siacs.conversations.axolotl.devicelist";
 
-/// A publication with options, as Conversations, Gajim, Dino and Movim send it.
+/// Builds a publish request with options, as sent by Conversations, Gajim, Dino and Movim.
 fn publish_with(node: &str, id: &str, payload: &str, options: &[(&str, &str)]) -> String {
     let options = form("publish-options", options);
     let publish = format!("<publish node='{node}'><item id='{id}'>{payload}</item></publish>");
     set(HERS, &format!("{publish}<publish-options>{options}</publish-options>"))
 }
 
-/// Changes the configuration as these clients do: they request the form, and return it as a whole.
+/// Reconfigures a node the way these clients do, by fetching the form and submitting all of it back.
 async fn reconfigure(client: &mut Client, node: &str, changes: &[(&str, &str)]) {
     let answer = ask(client, &owner_get(HERS, &format!("<configure node='{node}'/>"))).await;
     let answer = tree::parse(answer.as_bytes(), "").unwrap();
@@ -47,7 +47,7 @@ fn devices(id: &str) -> String {
     format!("<list xmlns='eu.siacs.conversations.axolotl'><device id='{id}'/></list>")
 }
 
-/// OMEMO: whoever wants to write to somebody needs the keys, also without a subscription.
+/// Anyone sending an OMEMO message needs the recipient's keys, even without a presence subscription.
 #[tokio::test]
 async fn omemo_keys_are_for_everybody() {
     let harness = Harness::open().await;
@@ -78,8 +78,7 @@ async fn omemo_keys_are_for_everybody() {
     }
 }
 
-/// People who are no contacts get the keys, whichever client has published first, and also while
-/// all of them are offline.
+/// Non-contacts can fetch the keys regardless of which client published first, even while all clients are offline.
 #[tokio::test]
 async fn clients_share_a_list_of_keys_in_each_order() {
     let options = [
@@ -113,7 +112,7 @@ async fn clients_share_a_list_of_keys_in_each_order() {
     }
 }
 
-/// Dino publishes the list of devices without options, and then makes the node open.
+/// Dino publishes its device list without options and then switches the node to open access.
 #[tokio::test]
 async fn a_node_can_be_opened_after_the_first_publication() {
     let harness = Harness::open().await;
@@ -130,7 +129,7 @@ async fn a_node_can_be_opened_after_the_first_publication() {
     assert!(ask(&mut tybalt, &items).await.contains("device id='1'"));
 }
 
-/// If the node has another configuration, clients change it and publish again.
+/// When the publish options do not match, clients reconfigure the node and retry.
 #[tokio::test]
 async fn a_client_corrects_the_configuration_and_publishes_again() {
     let harness = Harness::open().await;
@@ -153,7 +152,8 @@ async fn a_client_corrects_the_configuration_and_publishes_again() {
     assert!(items.contains("id='1'") && items.contains("id='2'"), "{items}");
 }
 
-/// The options of Gajim, Dino and Movim for bookmarks and read messages fit the node that another client has made.
+/// The options that Gajim, Dino and Movim use for bookmarks and read markers must match a node created by another
+/// client.
 #[tokio::test]
 async fn clients_agree_about_private_nodes() {
     let harness = Harness::open().await;
@@ -187,7 +187,7 @@ async fn clients_agree_about_private_nodes() {
     let items = get(HERS, "<items node='urn:xmpp:mds:displayed:0'/>");
     assert_eq!(ask(&mut romeo, &items).await, "not-allowed closed-node");
     assert_eq!(ask(&mut juliet, &items).await.matches("<item ").count(), 3);
-    // No client can show this to others, not even by mistake.
+    // A client cannot expose this node, even by mistake.
     let open = publish_with(
         "urn:xmpp:mds:displayed:0",
         "x@y",
@@ -203,7 +203,7 @@ async fn clients_agree_about_private_nodes() {
     );
 }
 
-/// Movim: a blog whose posts have comments, which friends write into a node of the author.
+/// Movim stores comments on a blog post in a node on the author's account, which friends publish to.
 #[tokio::test]
 async fn friends_comment_on_a_post() {
     let harness = Harness::open().await;

@@ -1,4 +1,4 @@
-//! Nodes in a cluster: each server informs its own clients.
+//! PubSub in a cluster, where each cluster node notifies its own clients.
 
 use protocol::{ns, xep::avatar::Avatar};
 use testkit::{interests::appears, test_cluster::ClusterHarness, test_router::Client};
@@ -82,7 +82,7 @@ async fn a_new_contact_on_another_server_gets_the_last_items() {
     assert_eq!(notices.count(), 1, "{received:#?}");
 }
 
-/// The services of all servers share their nodes.
+/// A service's PubSub nodes are shared across the cluster.
 #[tokio::test]
 async fn subscribers_on_every_server_get_the_items_of_a_service() {
     let cluster = ClusterHarness::open(2).await;
@@ -130,7 +130,7 @@ async fn subscribers_get_the_items_of_a_service_in_one_order() {
         .await;
     cluster.settle().await;
     romeo.skips();
-    // The first publisher's server cannot reach that of the subscriber for a while.
+    // Temporarily partition the first publisher's cluster node from the subscriber's.
     cluster.cut(1, 3);
     juliet.sends(&publish("pubsub.localhost", "news", "1")).await;
     nurse.sends(&publish("pubsub.localhost", "news", "2")).await;
@@ -150,7 +150,7 @@ async fn contacts_get_the_items_of_an_account_in_one_order() {
     let mut phone = interested(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
     let mut romeo = interested(&cluster, 3, "romeo@localhost/orchard", &[MOOD]).await;
     phone.skips();
-    // The first client's server cannot reach that of the contact for a while.
+    // Temporarily partition the first client's cluster node from the contact's.
     cluster.cut(1, 3);
     juliet.sends(&publish(HERS, MOOD, "1")).await;
     cluster.settle().await;
@@ -172,7 +172,7 @@ async fn contacts_get_the_items_of_an_account_in_one_order() {
     romeo.receives_nothing();
 }
 
-/// The newest picture counts, also when the node loses its oldest one at the same time.
+/// The newest avatar wins, even when publishing it also evicts the oldest one.
 #[tokio::test]
 async fn a_new_picture_is_in_the_presence_of_clients_on_every_server() {
     let cluster = ClusterHarness::open(2).await;

@@ -1,4 +1,4 @@
-//! XEP-0248: collections of a service.
+//! Collection nodes on a service (XEP-0248).
 
 use testkit::test_router::Harness;
 
@@ -76,7 +76,7 @@ async fn nodes_come_to_collections_and_leave_them() {
     juliet.receives(&told("associate"));
     let config = ask(&mut juliet, &owner_get(SERVICE, "<configure node='blogs'/>")).await;
     assert!(config.contains("<value>hers</value>"), "{config}");
-    // The owner of the collection can change it from the other side.
+    // The owner can also make the change through the collection's own configuration.
     does(&mut juliet, &configure("blogs", "children", "")).await;
     juliet.receives(&told("dissociate"));
     does(&mut juliet, &configure("blogs", "children", "hers")).await;
@@ -124,7 +124,7 @@ async fn impossible_collections_are_refused() {
     let config = form("node_config", &[("node_type", "collection")]);
     let other_kind = owner_set(SERVICE, &format!("<configure node='leaf'>{config}</configure>"));
     assert_eq!(ask(&mut juliet, &other_kind).await, "not-allowed text invalid-options");
-    // Others need the owner's permission.
+    // Other users need the collection owner's permission.
     create(&mut romeo, "his", &[]).await;
     assert_eq!(ask(&mut romeo, &into("his", "inner")).await, "forbidden");
     let config = form("node_config", &[("node_type", "collection")]);

@@ -1,4 +1,4 @@
-//! The same data by new and old protocols: bookmarks, pictures and vCards.
+//! Synchronization of bookmarks, avatars and vCards between PEP and the legacy protocols.
 
 use protocol::{Stanza, ns, xep::avatar::Avatar};
 use storage::{NewPubsubItem, NodeOwner, NodeOwnerId};
@@ -52,7 +52,7 @@ async fn old_and_new_clients_have_the_same_bookmarks() {
     let stored = ask(&mut old_client, &private("get", "<storage xmlns='storage:bookmarks'/>")).await;
     assert!(stored.contains(orchard), "{stored}");
 
-    // The old client sends all rooms, and a page that is no room. Only the new room is news.
+    // The legacy client sends every room plus a URL bookmark. Only the new room triggers a notification.
     let balcony = "<conference jid='balcony@rooms.example' name='Balcony' autojoin='true'/>";
     let page = "<url name='Home' url='https://example.org'/>";
     let all = old(&format!("{orchard}{balcony}{page}"));
@@ -66,7 +66,7 @@ async fn old_and_new_clients_have_the_same_bookmarks() {
     ));
     new.receives_nothing();
     let items = ask(&mut new, &get(HERS, "<items node='urn:xmpp:bookmarks:1'/>")).await;
-    assert!(items.contains("urn:a"), "extensions stay: {items}");
+    assert!(items.contains("urn:a"), "extensions should be preserved: {items}");
 
     let retract = "<retract node='urn:xmpp:bookmarks:1' notify='true'><item id='orchard@rooms.example'/></retract>";
     does(&mut new, &set(HERS, retract)).await;
@@ -78,7 +78,7 @@ async fn old_and_new_clients_have_the_same_bookmarks() {
     );
 }
 
-/// Some clients store a first room only if they could read the list.
+/// Some clients will not store their first bookmark unless reading the list succeeds.
 #[tokio::test]
 async fn an_account_without_bookmarks_has_an_empty_list() {
     let harness = Harness::open().await;
@@ -114,7 +114,7 @@ async fn the_old_node_is_a_view_of_the_bookmarks() {
     assert!(new.contains("id='orchard@rooms.example'"), "{new}");
     romeo.receives_nothing();
     assert_eq!(ask(&mut romeo, &items).await, "item-not-found");
-    // A client that comes online gets them, as XEP-0048 promises.
+    // A client receives the bookmarks when it comes online, as XEP-0048 specifies.
     let mut phone = harness.client(PHONE).await;
     let received = appears(&harness, &mut phone, &[ns::OLD_BOOKMARKS]).await;
     assert!(
@@ -128,7 +128,7 @@ async fn the_old_node_is_a_view_of_the_bookmarks() {
     );
 }
 
-/// Old clients send all rooms at once, also those with very many.
+/// Legacy clients send the whole list in one request, however long it is.
 #[tokio::test]
 async fn an_old_client_stores_and_removes_many_bookmarks() {
     let harness = Harness::open().await;
@@ -143,7 +143,7 @@ async fn an_old_client_stores_and_removes_many_bookmarks() {
     }
 }
 
-/// New clients need not write the address as the server does, and old ones have some rooms twice.
+/// Modern clients may use unnormalized JIDs as item IDs, and legacy clients may list a room twice.
 #[tokio::test]
 async fn each_room_has_one_bookmark() {
     let harness = Harness::open().await;
@@ -168,7 +168,7 @@ async fn each_room_has_one_bookmark() {
     assert!(!items.contains("<item "), "{items}");
 }
 
-/// The old form has a limit. It must not keep new clients from adding bookmarks.
+/// The limit on the legacy list must not stop modern clients from adding bookmarks.
 #[tokio::test]
 async fn more_bookmarks_than_old_clients_take_are_possible() {
     let harness = Harness::open().await;
@@ -258,7 +258,7 @@ fn hash(presence: &Stanza) -> Option<String> {
     )
 }
 
-/// XEP-0398: new clients publish, and old ones read the vCard and the hash in presence.
+/// XEP-0398: modern clients publish to PEP, while legacy clients read the vCard and the hash in presence.
 #[tokio::test]
 async fn a_published_picture_is_in_the_vcard_and_in_presence() {
     let harness = Harness::open().await;
@@ -274,14 +274,14 @@ async fn a_published_picture_is_in_the_vcard_and_in_presence() {
     assert!(card(&mut romeo, HERS).await.contains(&photo));
     juliet.sends("<presence><status>here</status></presence>").await;
     assert_eq!(hash(&romeo.next_stanza().unwrap()), Some(avatar.id()));
-    // Also after the next login, and in directed presence, such as for rooms.
+    // The hash survives a new login and is included in directed presence, such as room joins.
     juliet.leaves().await;
     romeo.skips();
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence to='tybalt@localhost/street'/>").await;
     assert_eq!(hash(&tybalt.next_stanza().unwrap()), Some(avatar.id()));
-    // She takes the picture away.
+    // Juliet removes her avatar.
     juliet.sends("<presence/>").await;
     juliet.skips();
     romeo.skips();
@@ -315,7 +315,7 @@ async fn a_picture_in_a_vcard_is_published() {
     assert!(told.len() == 1 && told[0].contains(&avatar.id()), "{told:?}");
     let data = ask(&mut romeo, &get(HERS, "<items node='urn:xmpp:avatar:data'/>")).await;
     assert!(data.contains(&avatar.to_data().to_xml()), "{data}");
-    // The same picture again is no news. Without a picture there is none.
+    // Storing the same photo triggers no notification, and omitting it removes the avatar.
     juliet.skips();
     does(&mut juliet, &store(&photo)).await;
     assert!(events(&mut romeo).is_empty());
@@ -328,7 +328,7 @@ async fn a_picture_in_a_vcard_is_published() {
     );
 }
 
-/// XEP-0398 §7: the vCard must not show a picture to those who may not read its node.
+/// XEP-0398 §7: the vCard must not reveal an avatar to anyone who cannot read its node.
 #[tokio::test]
 async fn a_picture_for_contacts_is_not_in_the_vcard_for_strangers() {
     let harness = Harness::open().await;
@@ -390,7 +390,7 @@ async fn both_kinds_of_vcard_have_the_same_content() {
     );
 }
 
-/// Imported accounts have only the old forms.
+/// Imported accounts have only legacy data.
 #[tokio::test]
 async fn old_data_is_in_nodes_after_the_first_login() {
     let harness = Harness::open().await;
@@ -416,7 +416,7 @@ async fn old_data_is_in_nodes_after_the_first_login() {
     }
 }
 
-/// The copy for old clients is made of all items, after each change.
+/// The legacy copy is rebuilt from every item on each change, so its size must be bounded.
 #[tokio::test]
 async fn very_large_bookmarks_are_not_copied_for_old_clients() {
     let many_tags = format!("<extensions><x xmlns='urn:x'>{}</x></extensions>", "<a/>".repeat(8000));
@@ -433,7 +433,7 @@ async fn very_large_bookmarks_are_not_copied_for_old_clients() {
         }
         let stored = ask(&mut juliet, &private("get", &old(""))).await;
         assert_eq!(stored.matches("<conference ").count(), 5);
-        // Otherwise an old client would delete the rooms that it has not seen.
+        // Writes must fail, or a legacy client would delete the rooms it has not seen.
         assert_eq!(
             ask(&mut juliet, &private("set", &old(""))).await,
             "resource-constraint text"

@@ -1,4 +1,4 @@
-//! XEP-0060 §5: what clients learn by service discovery.
+//! Service discovery (XEP-0060 §5).
 
 use protocol::{
     stream::tree,
@@ -138,7 +138,7 @@ async fn nodes_are_listed_to_those_who_may_read_them() {
     assert_eq!(last, "feature-not-implemented text");
 }
 
-/// A stranger sees only open nodes of an account, and an empty list if there are none.
+/// A stranger sees only an account's open nodes, or an empty list if there are none.
 #[tokio::test]
 async fn the_nodes_of_an_account_are_for_its_contacts() {
     let harness = Harness::open().await;
@@ -176,7 +176,7 @@ async fn the_nodes_of_an_account_are_for_its_contacts() {
     .await;
 }
 
-/// The type of a field in the registry (XEP-0060 §16.4, XEP-0248).
+/// Returns a form field's registered type (XEP-0060 §16.4, XEP-0248).
 fn registered_kind(var: &str) -> FieldKind {
     match var.trim_start_matches("pubsub#") {
         "FORM_TYPE" => FieldKind::Hidden,

@@ -6,7 +6,7 @@ use crate::{JULIET, ROMEO, SERVICE, ask, create, does, get, owner_set, publish, 
 
 const HERS: &str = "juliet@localhost";
 
-/// Item 173.
+/// Security checklist item 173.
 #[tokio::test]
 async fn nobody_publishes_in_the_name_of_another() {
     let harness = Harness::open().await;
@@ -25,7 +25,7 @@ async fn nobody_publishes_in_the_name_of_another() {
     assert!(!items.contains("juliet"), "{items}");
 }
 
-/// Items 173 to 175.
+/// Security checklist items 173 to 175.
 #[tokio::test]
 async fn invalid_and_very_long_values_are_refused() {
     let harness = Harness::open().await;
@@ -55,7 +55,7 @@ async fn invalid_and_very_long_values_are_refused() {
         let start: String = request.chars().take(200).collect();
         assert_eq!(ask(&mut juliet, &request).await, expected, "{start}");
     }
-    // Nothing is left of the refused publication.
+    // The rejected publish must not have created the node.
     let items = get(HERS, "<items node='urn:x:b'/>");
     assert_eq!(ask(&mut juliet, &items).await, "item-not-found");
 }

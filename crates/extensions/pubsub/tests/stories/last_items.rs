@@ -1,4 +1,4 @@
-//! Last items for clients that come online, and the request for their interests.
+//! Delivery of last items to clients that come online, and discovery of their interests.
 
 use protocol::{Stanza, ns};
 use testkit::{
@@ -10,7 +10,7 @@ use crate::{JULIET, ROMEO, SERVICE, create, does, form, interested, notice, publ
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
 
-/// Senders of the notices among these stanzas, sorted. All of them have the time of the publication.
+/// Returns the sorted senders of the notifications in `received`, asserting that each has a delay stamp.
 fn notices(received: &[Stanza]) -> Vec<String> {
     let notices = received.iter().filter(|stanza| stanza.has("event", ns::PUBSUB_EVENT));
     let mut from: Vec<String> = notices
@@ -58,7 +58,7 @@ async fn a_client_that_comes_online_gets_the_last_items_of_everybody_it_sees() {
     );
 }
 
-/// A service's node does this only if its owner wants it.
+/// On a service, the node's owner has to opt in to this.
 #[tokio::test]
 async fn subscribers_get_the_last_item_when_they_come_online() {
     let harness = Harness::open().await;
@@ -98,7 +98,7 @@ async fn a_new_contact_gets_the_last_items() {
     assert_eq!(notices(&received), ["juliet@localhost"]);
 }
 
-/// Clients of one kind have the same hash. The server asks only the first.
+/// Clients running the same software share a hash, so the server queries only the first one.
 #[tokio::test]
 async fn a_hash_is_asked_for_once() {
     let harness = Harness::open().await;
@@ -115,7 +115,7 @@ async fn a_hash_is_asked_for_once() {
     phone.receives(&notice("juliet@localhost", "juliet@localhost/phone", MOOD, "1"));
 }
 
-/// Otherwise one client could decide what all others with the same hash get.
+/// Otherwise one client could poison the cache for every client with the same hash.
 #[tokio::test]
 async fn a_wrong_answer_counts_for_its_sender_alone() {
     let harness = Harness::open().await;
@@ -153,7 +153,7 @@ async fn a_notice_waits_until_the_client_has_answered() {
     let harness = Harness::open().await;
     let mut juliet = interested(&harness, JULIET, &[]).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
-    // The node never sends its last item again, so this notice is the only chance.
+    // The node never resends its last item, so the live notification is the only chance to receive it.
     let options = form("publish-options", &[("send_last_published_item", "never")]);
     let item = "<item id='1'><p xmlns='urn:p'/></item>";
     let request = format!("<publish node='{MOOD}'>{item}</publish><publish-options>{options}</publish-options>");
@@ -170,7 +170,7 @@ async fn a_notice_waits_until_the_client_has_answered() {
     );
 }
 
-/// The session of a client that reads slowly would otherwise be closed after each login.
+/// Otherwise a slow client's session would be closed after every login.
 #[tokio::test]
 async fn more_last_items_than_the_inbox_takes_arrive_bit_by_bit() {
     let bounds = router::Settings {
@@ -202,7 +202,7 @@ async fn more_last_items_than_the_inbox_takes_arrive_bit_by_bit() {
     );
 }
 
-/// Otherwise a client that reads nothing could make the server keep all items again and again.
+/// Otherwise a client that never reads could make the server queue the same items repeatedly.
 #[tokio::test]
 async fn last_items_that_wait_for_a_slow_client_wait_once() {
     let bounds = router::Settings {
@@ -242,7 +242,7 @@ async fn last_items_that_wait_for_a_slow_client_wait_once() {
     assert!((names.len()..2 * names.len()).contains(&count), "{count}");
 }
 
-/// Presence with a hash that the server cannot check. It asks each client for it.
+/// Builds presence with an unverifiable hash, which forces the server to query each client.
 fn presence_with(version: usize) -> String {
     format!(
         "<presence><c xmlns='{}' hash='md5' node='urn:odd' ver='{version}'/></presence>",
@@ -250,7 +250,8 @@ fn presence_with(version: usize) -> String {
     )
 }
 
-/// Answers all requests for features with an interest in moods. Returns their number, and what else has arrived.
+/// Responds to every disco#info query with an interest in moods. Returns the number of queries and all other stanzas
+/// received.
 async fn answers(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>) {
     let (mut requests, mut received) = (0, Vec::new());
     let features = format!(
@@ -274,7 +275,7 @@ async fn answers(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>)
     (requests, received)
 }
 
-/// Otherwise each presence of a client could leave a task in memory.
+/// Otherwise every presence update could leave a task behind.
 #[tokio::test]
 async fn a_client_that_changes_its_features_again_and_again_gets_last_items_once() {
     let harness = Harness::open().await;
@@ -286,13 +287,13 @@ async fn a_client_that_changes_its_features_again_and_again_gets_last_items_once
         works(&harness).await;
     }
     let (requests, received) = answers(&harness, &mut phone).await;
-    assert_eq!(requests, 50, "an open request does not delay the next one");
+    assert_eq!(requests, 50, "a pending query should not delay the next one");
     assert_eq!(notices(&received), ["juliet@localhost"]);
     phone.sends(&presence_with(50)).await;
     let (requests, received) = answers(&harness, &mut phone).await;
     assert!(
         requests == 1 && notices(&received).is_empty(),
-        "the interests are the same"
+        "unchanged interests should trigger no notifications"
     );
 }
 

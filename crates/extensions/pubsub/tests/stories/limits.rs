@@ -40,9 +40,9 @@ async fn an_account_has_a_limited_number_of_nodes_and_bytes() {
         "resource-constraint text"
     );
     assert_eq!(ask(&mut juliet, &large("c", "1", 1)).await, "policy-violation text");
-    // The refused publication has changed nothing, and there is still place for a small one.
+    // The rejected publish changed nothing, so a smaller item still fits.
     does(&mut juliet, &large("b", "1", 1_100)).await;
-    // The nodes at the service count on their own.
+    // Service nodes are counted separately.
     create(&mut juliet, "c", &[]).await;
 }
 
@@ -82,7 +82,7 @@ async fn a_node_has_a_limited_number_of_items_and_subscriptions() {
     );
 }
 
-/// Otherwise one entity could take the places of all others.
+/// Otherwise one entity could take every subscription slot.
 #[tokio::test]
 async fn one_entity_has_a_limited_number_of_subscriptions_to_a_node() {
     let harness = Harness::open().await;
@@ -98,7 +98,7 @@ async fn one_entity_has_a_limited_number_of_subscriptions_to_a_node() {
     does(&mut juliet, &subscribe("juliet@localhost")).await;
 }
 
-/// Other changes of the node have to wait for it.
+/// A large request would block other writes to the node.
 #[tokio::test]
 async fn one_request_changes_a_limited_number_of_affiliations_or_subscriptions() {
     let harness = Harness::open().await;
@@ -120,7 +120,7 @@ async fn one_request_changes_a_limited_number_of_affiliations_or_subscriptions()
     }
 }
 
-/// One request with a large item for many subscribers would otherwise cost next to nothing.
+/// Otherwise fanning out a large item to many subscribers would cost the publisher almost nothing.
 #[tokio::test]
 async fn large_items_for_subscribers_slow_their_publisher_down() {
     let harness = Harness::open().await;
@@ -144,7 +144,7 @@ async fn large_items_for_subscribers_slow_their_publisher_down() {
     assert!(juliet.session.take_cost() > 10_000);
 }
 
-/// The lists of a node are read as a whole.
+/// A node's affiliation and subscription lists are loaded in full, so their entries must be bounded.
 #[tokio::test]
 async fn very_long_addresses_get_no_affiliation_and_no_subscription() {
     let harness = Harness::open().await;

@@ -1,5 +1,5 @@
-//! Stories about nodes, without sockets: who sends which stanza, and who receives what. Many of them check that a stanza
-//! does *not* arrive.
+//! PubSub scenario tests, run without sockets. Each story sends stanzas and checks who receives what, and often that a
+//! stanza does *not* arrive.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod client_software;
@@ -28,14 +28,14 @@ pub(crate) const JULIET: &str = "juliet@localhost/balcony";
 pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
 pub(crate) const SERVICE: &str = "pubsub.localhost";
 
-/// A client that is interested in these nodes, and has read everything that arrived so far.
+/// Connects a client that advertises interest in `nodes`, and drains its inbox.
 pub(crate) async fn interested(harness: &Harness, full: &str, nodes: &[&str]) -> Client {
     let mut client = harness.client(full).await;
     appears(harness, &mut client, nodes).await;
     client
 }
 
-/// Changes the settings of nodes, as an administrator does while the server runs.
+/// Changes the PubSub settings at runtime, as an administrator would.
 pub(crate) async fn change_settings(harness: &Harness, pubsub: pubsub::Settings) {
     let mut settings = (**harness.settings.load()).clone();
     settings.pubsub = pubsub;
@@ -43,7 +43,7 @@ pub(crate) async fn change_settings(harness: &Harness, pubsub: pubsub::Settings)
     harness.announce_settings().await;
 }
 
-/// Request to publish an item with the payload `<p xmlns='urn:p'/>`.
+/// Builds a request to publish an item with the payload `<p xmlns='urn:p'/>`.
 pub(crate) fn publish(to: &str, node: &str, id: &str) -> String {
     set(
         to,
@@ -51,7 +51,7 @@ pub(crate) fn publish(to: &str, node: &str, id: &str) -> String {
     )
 }
 
-/// Request with `<pubsub/>`.
+/// Builds an IQ set that wraps `content` in `<pubsub/>`.
 pub(crate) fn set(to: &str, content: &str) -> String {
     iq("set", to, "", content)
 }
@@ -60,7 +60,7 @@ pub(crate) fn get(to: &str, content: &str) -> String {
     iq("get", to, "", content)
 }
 
-/// Request of an owner.
+/// Builds an IQ set in the `#owner` namespace.
 pub(crate) fn owner_set(to: &str, content: &str) -> String {
     iq("set", to, "#owner", content)
 }
@@ -75,7 +75,7 @@ fn iq(kind: &str, to: &str, suffix: &str, content: &str) -> String {
     )
 }
 
-/// The notice about an item of [`publish`].
+/// Builds the expected notification for an item sent with [`publish`].
 pub(crate) fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
     event(
         from,
@@ -84,7 +84,7 @@ pub(crate) fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
     )
 }
 
-/// A notice with this content.
+/// Builds the expected notification with the given event content.
 pub(crate) fn event(from: &str, to: &str, content: &str) -> String {
     format!(
         "<message type='headline' id='*' from='{from}' to='{to}'>\
@@ -92,11 +92,11 @@ pub(crate) fn event(from: &str, to: &str, content: &str) -> String {
     )
 }
 
-/// Sends a request and returns the content of the answer, or the names of the error's conditions.
+/// Sends a request and returns the response payload or, for an error, the space-separated names of its child elements.
 pub(crate) async fn ask(client: &mut Client, request: &str) -> String {
     client.sends(request).await;
     loop {
-        let stanza = client.next_stanza().expect("every request has an answer");
+        let stanza = client.next_stanza().expect("request should get a response");
         if !matches!(stanza.kind, Kind::Iq(_)) {
             continue;
         }
@@ -116,11 +116,11 @@ pub(crate) async fn ask(client: &mut Client, request: &str) -> String {
     }
 }
 
-/// Asserts that a request succeeds, and that nothing but presence of others comes before its answer.
+/// Asserts that a request succeeds and that only presence arrives before the response.
 pub(crate) async fn does(client: &mut Client, request: &str) {
     client.sends(request).await;
     let answer = std::iter::from_fn(|| client.next_stanza()).find(|stanza| !matches!(stanza.kind, Kind::Presence(_)));
-    let answer = answer.expect("every request has an answer");
+    let answer = answer.expect("request should get a response");
     assert!(
         answer.kind == Kind::Iq(IqType::Result),
         "{request}\n{}",
@@ -128,7 +128,7 @@ pub(crate) async fn does(client: &mut Client, request: &str) {
     );
 }
 
-/// A submitted form with these fields.
+/// Builds a submitted form with the given `pubsub#` fields.
 pub(crate) fn form(kind: &str, fields: &[(&str, &str)]) -> String {
     let fields: String = fields
         .iter()
@@ -140,7 +140,7 @@ pub(crate) fn form(kind: &str, fields: &[(&str, &str)]) -> String {
     )
 }
 
-/// Creates a node of the service with this configuration.
+/// Creates a service node with the given configuration.
 pub(crate) async fn create(client: &mut Client, node: &str, fields: &[(&str, &str)]) {
     let form = form("node_config", fields);
     does(
@@ -153,7 +153,7 @@ pub(crate) async fn create(client: &mut Client, node: &str, fields: &[(&str, &st
     .await;
 }
 
-/// Subscribes the bare JID of a client to a node of the service.
+/// Subscribes a client's bare JID to a service node.
 pub(crate) async fn subscribe(client: &mut Client, node: &str) {
     let jid = client.session.account.jid.clone();
     does(

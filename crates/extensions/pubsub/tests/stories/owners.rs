@@ -1,4 +1,4 @@
-//! XEP-0060 §8: what owners do with their nodes at a service.
+//! Owner use cases on a service (XEP-0060 §8).
 
 use testkit::test_router::Harness;
 
@@ -96,7 +96,7 @@ async fn subscribers_are_told_what_owners_do() {
         ROMEO_BARE,
         &format!("<delete node='news'>{successor}</delete>"),
     ));
-    // A new node of the same name has none of the old subscribers.
+    // A new node with the same name does not inherit the old subscribers.
     create(&mut juliet, "news", &[]).await;
     does(&mut juliet, &publish(SERVICE, "news", "1")).await;
     romeo.receives_nothing();
@@ -130,7 +130,7 @@ async fn affiliations_give_and_take_rights() {
     }
     let own = ask(&mut romeo, &get(SERVICE, "<affiliations/>")).await;
     assert!(own.contains("node='news' affiliation='owner'"), "{own}");
-    // One owner must be left.
+    // At least one owner must remain.
     does(&mut romeo, &affiliate("juliet@localhost", "none")).await;
     assert_eq!(
         ask(&mut romeo, &affiliate(ROMEO_BARE, "member")).await,
@@ -155,7 +155,7 @@ async fn an_outcast_loses_the_subscription() {
     romeo.receives_nothing();
 }
 
-/// Strangers on other servers cannot fill this server's database.
+/// Remote strangers must not be able to fill the database.
 #[tokio::test]
 async fn only_users_of_this_server_create_nodes() {
     let harness = Harness::open().await;

@@ -1,4 +1,4 @@
-//! XEP-0163: nodes of accounts.
+//! Personal Eventing Protocol (XEP-0163).
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ async fn an_item_reaches_interested_clients_of_the_account_and_its_contacts() {
         client.skips();
     }
     juliet.sends(&publish(HERS, MOOD, "1")).await;
-    // The answer comes first.
+    // The response precedes the notification.
     juliet.receives(&format!(
         "<iq type='result' id='q' from='{HERS}' to='{JULIET}'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
          <publish node='{MOOD}'><item id='1'/></publish></pubsub></iq>"
@@ -64,7 +64,7 @@ async fn a_contact_whose_subscription_has_ended_reads_nothing_more() {
     romeo.skips();
     juliet.skips();
     does(&mut juliet, &publish(HERS, MOOD, "2")).await;
-    // His own subscription to the node ends, too.
+    // Romeo's explicit subscription to the node is canceled as well.
     let ended = format!("<subscription node='{MOOD}' jid='romeo@localhost' subscription='none'/>");
     romeo.receives(&event(HERS, "romeo@localhost", &ended));
     romeo.receives_nothing();
@@ -87,7 +87,7 @@ async fn a_blocked_contact_gets_nothing() {
     romeo.receives_nothing();
 }
 
-/// The contact must not notice the block, and loses nothing by it.
+/// The contact must not be able to detect the block, and is notified again once unblocked.
 #[tokio::test]
 async fn a_blocked_contact_keeps_the_subscription_to_a_node() {
     let harness = Harness::open().await;
@@ -147,7 +147,7 @@ async fn a_whitelist_lets_only_its_members_read() {
     assert_eq!(ask(&mut romeo, &items).await, "not-allowed closed-node");
 }
 
-/// Nobody sees private items by accident, and the owner can repair the node.
+/// Private items must not leak, and the owner must be able to repair the node.
 #[tokio::test]
 async fn a_node_with_a_damaged_configuration_is_closed() {
     let harness = Harness::open().await;
@@ -203,7 +203,7 @@ async fn a_roster_group_decides_who_reads() {
     assert_eq!(ask(&mut nurse, &items).await, "not-authorized not-in-roster-group");
 }
 
-/// Otherwise anybody could find out by guessing who has an account.
+/// Otherwise anyone could enumerate accounts.
 #[tokio::test]
 async fn a_stranger_learns_nothing_from_errors() {
     let harness = Harness::open().await;
@@ -258,7 +258,7 @@ async fn an_open_node_is_for_everybody() {
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     let items = get(HERS, "<items node='urn:xmpp:omemo:2:devices'/>");
     assert!(ask(&mut tybalt, &items).await.contains("id='current'"));
-    // Reading is all that he may do.
+    // Open access does not allow publishing.
     let refused = ask(&mut tybalt, &publish(HERS, "urn:xmpp:omemo:2:devices", "current")).await;
     assert_eq!(refused, "item-not-found");
 }
@@ -305,7 +305,7 @@ async fn clients_that_change_their_interests_get_what_they_missed() {
     assert!(events[0].contains("urn:xmpp:delay"), "{events:?}");
 }
 
-/// Another server. It keeps what it gets.
+/// A fake remote server that records every stanza it receives.
 #[derive(Clone, Default)]
 struct OtherServer(Arc<Mutex<Vec<Stanza>>>);
 
@@ -318,7 +318,7 @@ impl Service for OtherServer {
 }
 
 impl OtherServer {
-    /// What has arrived since the last call, without presence.
+    /// Returns the non-presence stanzas received since the last call.
     async fn received(&self, harness: &Harness) -> Vec<Stanza> {
         for _ in 0..10 {
             works(harness).await;
@@ -329,7 +329,7 @@ impl OtherServer {
     }
 }
 
-/// Only notices for clients whose interests are unknown have to wait, and their memory is limited.
+/// The memory budget applies only to notifications deferred for clients with unknown interests.
 #[tokio::test]
 async fn a_large_notice_reaches_many_clients_on_other_servers() {
     const CLIENTS: usize = 50;
@@ -363,7 +363,7 @@ async fn a_large_notice_reaches_many_clients_on_other_servers() {
     assert_eq!(notices.count(), CLIENTS);
 }
 
-/// Everybody can send presence. Only those who see the account's presence may notice that it has a session.
+/// Anyone can send presence, but only presence subscribers may learn that the account is online.
 #[tokio::test]
 async fn strangers_on_other_servers_are_not_asked_for_their_interests() {
     let harness = Harness::open().await;
@@ -386,7 +386,7 @@ async fn strangers_on_other_servers_are_not_asked_for_their_interests() {
     let received = other.received(&harness).await;
     assert!(received.is_empty(), "{received:?}");
 
-    // From now on he sees her presence, too.
+    // Romeo now subscribes to Juliet's presence as well.
     harness
         .arrives(&format!("<presence type='subscribe' from='{romeo}' to='{HERS}'/>"))
         .await;

@@ -1,4 +1,4 @@
-//! XEP-0060 §7: publication and removal of items at a service.
+//! Publishing and retracting items on a service (XEP-0060 §7).
 
 use testkit::test_router::Harness;
 
@@ -54,7 +54,7 @@ async fn the_service_chooses_missing_ids() {
         ask(&mut juliet, &set(SERVICE, content)).await,
     );
     assert!(one.contains("<item id='") && one != two, "{one} {two}");
-    // XEP-0060 §8.1.2: the same for a node.
+    // XEP-0060 §8.1.2: instant nodes also get a generated name.
     let instant = ask(&mut juliet, &set(SERVICE, "<create/>")).await;
     assert!(instant.contains("<create node='"), "{instant}");
 }
@@ -147,11 +147,11 @@ async fn unsuitable_items_are_refused_with_the_reason() {
     ] {
         assert_eq!(ask(&mut juliet, &set(SERVICE, &content)).await, expected, "{content}");
     }
-    // An item that exists can still be replaced.
+    // An existing item in a full node can still be replaced.
     does(&mut juliet, &publish(SERVICE, "full", "1")).await;
 }
 
-/// The last item is there for new subscribers. It must not keep anybody from publishing the next one.
+/// The last item is kept only for new subscribers and must not block the next publish.
 #[tokio::test]
 async fn a_node_that_keeps_no_items_is_never_full() {
     let harness = Harness::open().await;
@@ -169,7 +169,7 @@ async fn a_node_that_keeps_no_items_is_never_full() {
     }
 }
 
-/// Each item causes a notice for every subscriber.
+/// Each item triggers a notification to every subscriber.
 #[tokio::test]
 async fn one_request_changes_a_limited_number_of_items() {
     let harness = Harness::open().await;
@@ -194,7 +194,7 @@ async fn one_request_changes_a_limited_number_of_items() {
     }
 }
 
-/// XEP-0060 §4.3: a node without items only says that something has happened.
+/// XEP-0060 §4.3: a transient, notification-only node signals an event without an item.
 #[tokio::test]
 async fn a_node_can_notify_without_items() {
     let harness = Harness::open().await;
@@ -245,7 +245,7 @@ async fn a_full_node_drops_its_oldest_items() {
     }
 }
 
-/// XEP-0060 §7.1.5: publish options are conditions for an existing node, and the configuration of a new one.
+/// XEP-0060 §7.1.5: publish options are preconditions for an existing node and the initial configuration for a new one.
 #[tokio::test]
 async fn publish_options_are_checked() {
     let harness = Harness::open().await;

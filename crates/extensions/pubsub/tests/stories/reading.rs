@@ -1,10 +1,10 @@
-//! XEP-0060 §6.5: reading of items.
+//! Item retrieval (XEP-0060 §6.5).
 
 use testkit::test_router::{Client, Harness};
 
 use crate::{JULIET, ROMEO, SERVICE, ask, create, does, form, get, owner_set, publish};
 
-/// The ids in an answer, in order.
+/// Returns the item IDs in a response, in order.
 fn ids(answer: &str) -> Vec<&str> {
     let parts = answer.split("<item id='").skip(1);
     parts.filter_map(|part| part.split('\'').next()).collect()
@@ -47,7 +47,7 @@ async fn items_are_read_by_id_number_and_page() {
     }
     let unknown = get(SERVICE, &page("<after>x</after>"));
     assert_eq!(ask(&mut juliet, &unknown).await, "item-not-found");
-    // XEP-0060 §6.5.9: a missing item is no error.
+    // XEP-0060 §6.5.9: a missing item is not an error.
     let missing = get(SERVICE, "<items node='news'><item id='x'/></items>");
     let answer = ask(&mut juliet, &missing).await;
     assert!(answer.contains("<items node='news'/>"), "{answer}");
@@ -76,7 +76,7 @@ async fn a_large_node_is_read_in_parts() {
     assert!(read.len() < 15 && read.last() == Some(&"i14"), "{read:?}");
     assert!(
         answer.contains("<count>15</count>"),
-        "the client learns that there are more"
+        "response should indicate that more items exist"
     );
     let first = read[0];
     let rest =
@@ -123,7 +123,7 @@ async fn the_access_model_decides_who_reads() {
     }
 }
 
-/// Nobody keeps reading with rights that a new configuration has ended.
+/// A reader must lose access as soon as a configuration change revokes it.
 #[tokio::test]
 async fn a_new_configuration_holds_at_once() {
     let harness = Harness::open().await;

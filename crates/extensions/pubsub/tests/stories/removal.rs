@@ -1,4 +1,4 @@
-//! XEP-0060 §7.2, §8.4, §8.5: everybody who has seen an item learns that it is gone.
+//! Notifications for retracted, purged and deleted items (XEP-0060 §7.2, §8.4, §8.5).
 
 use testkit::{
     interests::appears,
@@ -12,7 +12,7 @@ const PHONE: &str = "juliet@localhost/phone";
 const NURSE: &str = "nurse@localhost/room";
 const STRANGER: &str = "tybalt@localhost";
 
-/// Request that removes the item `1` in one of several ways, and the content of the notices about it.
+/// Given a node name, returns a request that removes item `1` and the expected notification content.
 type Removal = fn(&str) -> (String, String);
 
 const REMOVALS: [Removal; 6] = [
@@ -32,7 +32,7 @@ const REMOVALS: [Removal; 6] = [
         let delete = format!("<delete node='{node}'/>");
         (owner_set(HERS, &delete), delete)
     },
-    // The node keeps two items.
+    // The node holds two items, so a third evicts the first.
     |node| (publish(HERS, node, "3"), retracted(node)),
     |node| {
         let config = form("node_config", &[("max_items", "1")]);
@@ -45,7 +45,7 @@ fn retracted(node: &str) -> String {
     format!("<items node='{node}'><retract id='1'/></items>")
 }
 
-/// A node with two items that everybody may read.
+/// Creates an open node, subscribes `stranger` to it and publishes two items.
 async fn filled(juliet: &mut Client, stranger: &mut Client, node: &str, notifies_retract: &str) {
     let fields = [
         ("access_model", "open"),
@@ -62,7 +62,7 @@ async fn filled(juliet: &mut Client, stranger: &mut Client, node: &str, notifies
     }
 }
 
-/// An item that is gone stays on nobody's screen.
+/// Otherwise clients would keep displaying a removed item.
 #[tokio::test]
 async fn followers_learn_of_every_way_in_which_an_item_goes() {
     let harness = Harness::open().await;
@@ -74,7 +74,7 @@ async fn followers_learn_of_every_way_in_which_an_item_goes() {
     let mut phone = interested(&harness, PHONE, &interests).await;
     let mut romeo = interested(&harness, ROMEO, &interests).await;
     let mut stranger = harness.online("tybalt@localhost/street").await;
-    // Whether followers are told if the node is silent about removed items, for each of the ways.
+    // For each removal method, whether a notification is sent even with `notify_retract` disabled.
     let also_if_silent = [false, true, false, true, false, false];
     for (number, node) in nodes.iter().enumerate() {
         let (way, is_silent) = (number % 6, number >= 6);
@@ -95,7 +95,7 @@ async fn followers_learn_of_every_way_in_which_an_item_goes() {
         }
         juliet.receives_nothing();
     }
-    // Whoever was offline gets the last items of the nodes that have any, and none that is gone.
+    // A contact who was offline receives each non-empty node's last item, but no removed items.
     let mut nurse = harness.client(NURSE).await;
     let received = appears(&harness, &mut nurse, &interests).await;
     let items: String = received.iter().map(protocol::Stanza::to_xml).collect();
@@ -103,7 +103,6 @@ async fn followers_learn_of_every_way_in_which_an_item_goes() {
     assert!(!items.contains("<item id='1'"), "{items}");
 }
 
-/// Nothing of a deleted node is in the next one of its name.
 #[tokio::test]
 async fn a_new_node_has_nothing_of_a_deleted_one() {
     let harness = Harness::open().await;
@@ -111,7 +110,7 @@ async fn a_new_node_has_nothing_of_a_deleted_one() {
     let mut romeo = harness.online(ROMEO).await;
     let items = get(SERVICE, "<items node='news'/>");
     for round in 0..3 {
-        // Each time it has another owner.
+        // Alternate the owner on each round.
         let (owner, other) = match round % 2 {
             0 => (&mut juliet, &mut romeo),
             _ => (&mut romeo, &mut juliet),

@@ -1,4 +1,4 @@
-//! What strangers and blocked users can do with open nodes, and what other servers get.
+//! Limits on strangers, blocked users and remote servers.
 
 use protocol::{Kind, Stanza, StanzaError, ns};
 use pubsub::Settings;
@@ -13,7 +13,7 @@ use crate::{
 
 const HERS: &str = "juliet@localhost";
 
-/// A server, and the other servers.
+/// The server under test and simulated remote servers.
 struct World {
     harness: Harness,
     others: OtherServers,
@@ -27,7 +27,7 @@ impl World {
         (Self { harness, others }, juliet)
     }
 
-    /// The answer to a request from another server, as XML; or the condition of the error.
+    /// Sends a request from a remote JID. Returns the response as XML, or the error condition.
     async fn ask(&self, from: &str, request: &str) -> Result<String, &'static str> {
         self.harness
             .arrives(&request.replacen(' ', &format!(" from='{from}' "), 1))
@@ -37,11 +37,11 @@ impl World {
             .take()
             .into_iter()
             .find(|stanza| matches!(stanza.kind, Kind::Iq(_)));
-        let answer = answer.expect("every request has an answer");
+        let answer = answer.expect("request should get a response");
         StanzaError::of(&answer).map_or_else(|| Ok(answer.to_xml()), |error| Err(error.condition.as_str()))
     }
 
-    /// Number of subscriptions that a domain gets for this many invented addresses.
+    /// Tries to subscribe `count` fabricated JIDs under `domain`, and returns how many succeed.
     async fn subscribe(&self, to: &str, domain: &str, count: usize) -> usize {
         let mut subscribed = 0;
         for number in 0..count {
@@ -53,7 +53,7 @@ impl World {
     }
 }
 
-/// Creates the node `n` of Juliet's account.
+/// Creates PEP node `n` on Juliet's account.
 async fn create_own(juliet: &mut Client, fields: &[(&str, &str)]) {
     let form = form("node_config", fields);
     does(
@@ -176,7 +176,7 @@ async fn a_domain_that_floods_a_full_node_pushes_out_its_own_items() {
 async fn a_remote_publisher_pays_for_the_notifications() {
     let (world, mut juliet) = World::open(Settings::default()).await;
     create(&mut juliet, "n", &[("publish_model", "open")]).await;
-    // They are offline, so this is cheap. Each item counts for minutes of the rate.
+    // The subscribers are offline, which keeps the test cheap, but each item still uses up minutes of the rate limit.
     let entries: String = (0..1_000)
         .map(|number| format!("<subscription jid='u{number}@localhost' subscription='subscribed'/>"))
         .collect();
@@ -232,20 +232,20 @@ async fn a_blocked_user_does_not_write_by_way_of_the_service() {
     phone.sends("<presence/>").await;
     assert!(messages(&mut juliet).is_empty() && messages(&mut phone).is_empty());
     let his = ask(&mut romeo, &owner_get(SERVICE, "<subscriptions node='his'/>")).await;
-    assert!(!his.contains(HERS), "the block has ended it: {his}");
+    assert!(!his.contains(HERS), "blocking should cancel the subscription: {his}");
     does(&mut juliet, &publish(SERVICE, "wall", "2")).await;
-    assert_eq!(messages(&mut juliet).len(), 1, "her own subscription stays");
+    assert_eq!(messages(&mut juliet).len(), 1, "her own subscription should remain");
 }
 
 #[tokio::test]
 async fn a_stranger_gets_no_text_past_a_policy_by_subscribing_the_user() {
     let (world, mut juliet) = World::open(Settings::default()).await;
     let router = &world.harness.router;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("a host"));
+    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host should exist"));
     let policies = storage.stranger_policies();
     let set = policies.set_for_host(host, storage::StrangerPolicy::Refuse).await;
-    set.expect("it is stored");
-    router.replace_hosts(storage.hosts().list().await.expect("an answer"));
+    set.expect("failed to store policy");
+    router.replace_hosts(storage.hosts().list().await.expect("failed to list hosts"));
     let mut romeo = world.harness.online(ROMEO).await;
     create(
         &mut romeo,
@@ -264,7 +264,7 @@ async fn a_stranger_gets_no_text_past_a_policy_by_subscribing_the_user() {
     phone.sends("<presence/>").await;
     assert!(messages(&mut juliet).is_empty() && messages(&mut phone).is_empty());
     does(&mut romeo, &publish(SERVICE, "news", "1")).await;
-    assert_eq!(messages(&mut juliet).len(), 1, "she has asked for this");
+    assert_eq!(messages(&mut juliet).len(), 1, "her own subscription should still deliver");
 }
 
 #[tokio::test]

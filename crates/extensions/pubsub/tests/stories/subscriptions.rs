@@ -1,4 +1,4 @@
-//! XEP-0060 §6, §8.6 to §8.8: subscriptions, and their approval by owners.
+//! Subscriptions and their approval by owners (XEP-0060 §6, §8.6 to §8.8).
 
 use protocol::ns;
 use testkit::test_router::Harness;
@@ -120,7 +120,7 @@ async fn an_owner_approves_subscriptions() {
     does(&mut juliet, &publish(SERVICE, "diary", "1")).await;
     romeo.receives_nothing();
 
-    // The owner looks for what waits (§8.7).
+    // The owner retrieves the pending requests (§8.7).
     let command = |form: &str| {
         format!(
             "<iq type='set' id='c' to='{SERVICE}'><command xmlns='http://jabber.org/protocol/commands' \
@@ -161,7 +161,6 @@ async fn an_owner_approves_subscriptions() {
     tybalt.receives_nothing();
 }
 
-/// Only owners decide: nobody approves a subscription for himself.
 #[tokio::test]
 async fn a_subscriber_cannot_approve_himself() {
     let harness = Harness::open().await;
@@ -256,7 +255,7 @@ async fn owners_change_the_subscriptions_of_others() {
         "feature-not-implemented unsupported"
     );
     assert_eq!(ask(&mut romeo, &change("subscribed")).await, "forbidden");
-    // The owner wants to know of subscriptions.
+    // With `notify_sub` enabled, the owner is notified of new subscriptions.
     subscribe(&mut romeo, "news").await;
     let content = "<subscription node='news' jid='romeo@localhost' subscription='subscribed'/>";
     juliet.receives(&event(SERVICE, "juliet@localhost", content));
@@ -279,7 +278,7 @@ async fn nobody_is_subscribed_by_a_user_whom_they_have_blocked() {
     romeo.receives_nothing();
 }
 
-/// The contacts of the creator count at once, also if the node was for everybody when the request began.
+/// The creator's roster applies immediately, even though the node was still open when the request began.
 #[tokio::test]
 async fn contacts_stay_subscribed_when_a_node_becomes_theirs() {
     let harness = Harness::open().await;

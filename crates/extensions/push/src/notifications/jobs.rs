@@ -1,4 +1,4 @@
-//! Tasks that notify push services. There is one at most for each subject, such as a service.
+//! Tracks the tasks that notify push services. At most one task runs per key, such as a push registration.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -11,34 +11,36 @@ use protocol::xep::push_notifications::Summary;
 use router::Trace;
 use storage::AccountId;
 
-/// Maximum number of tasks. Each takes some kilobytes.
+/// Maximum number of tasks per node. Each uses a few kilobytes.
 const JOBS_MAX: usize = 10_000;
-/// Maximum number of tasks of one account. It has at most 16 services, but the tasks of replaced ones may still run.
+/// Maximum number of tasks per account. An account has at most 16 registrations, but tasks for replaced ones may still
+/// be running.
 const JOBS_OF_ACCOUNT_MAX: usize = 64;
-/// Maximum number of messages whose traces get one answer of a service.
+/// Maximum number of delivery traces in which one service response is recorded.
 const TRACES_MAX: usize = 64;
 
 pub(crate) const TASKS: Limit = Limit {
     name: "push_tasks",
-    subject: "Push notifications that wait for their service",
+    subject: "Push notifications awaiting a response from their service",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(JOBS_MAX)),
         ("account", Bound::Fixed(JOBS_OF_ACCOUNT_MAX)),
     ],
-    excess: "The message waits without a notification. Strangers cause none while half of the places are taken.",
+    excess: "The message is queued without a notification. Strangers trigger no notifications while half of the slots \
+         are in use.",
 };
 
-/// The running tasks. What arrives for the subject of a running task is handled together, after that.
+/// The set of running tasks. Alerts that arrive while a task is busy are coalesced into its next notification.
 pub(super) struct Jobs<K> {
     running: Mutex<HashMap<(AccountId, K), Job>>,
     budget: Budget<AccountId>,
 }
 
 struct Job {
-    /// Summary of what has arrived since the task has begun its work.
+    /// Combined summary of the alerts received since the task started its current notification.
     arrived: Option<Summary>,
-    /// Traces of the messages that the next answer of the service is for.
+    /// Delivery traces in which to record the service's next response.
     traces: Vec<Trace>,
     _permit: Permit<AccountId>,
 }
@@ -53,7 +55,8 @@ impl<K> Default for Jobs<K> {
 }
 
 impl<K: Eq + Hash + Clone> Jobs<K> {
-    /// Adds a summary. Returns it if the caller has to start a task.
+    /// Queues `summary` for the running task, or hands it back if the caller must spawn a new one. The summary is
+    /// dropped if the task limit has been reached.
     pub(super) fn begin(&self, account: AccountId, subject: K, summary: Summary) -> Option<Summary> {
         match self.running.lock().entry((account, subject)) {
             Entry::Occupied(job) => {
@@ -76,9 +79,10 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
         }
     }
 
-    /// Returns the summary of what has arrived meanwhile. If there is none, the task ends.
-    pub(super) fn next(&self, account: AccountId, subject: &K) -> Option<Summary> {
-        let (key, mut running) = ((account, subject.clone()), self.running.lock());
+    /// Takes the pending summary. On `None`, the task has been deregistered and must exit.
+    pub(super) fn next(&self, account: AccountId, key: &K) -> Option<Summary> {
+        let key = (account, key.clone());
+        let mut running = self.running.lock();
         let next = running.get_mut(&key)?.arrived.take();
         if next.is_none() {
             running.remove(&key);
@@ -86,7 +90,7 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
         next
     }
 
-    /// Notes a message whose trace gets an answer of the service. Returns false if there is no task.
+    /// Attaches a delivery trace to the task's next notification. Returns `false` if no task is running.
     pub(super) fn add_trace(&self, account: AccountId, subject: K, trace: Trace) -> bool {
         let mut running = self.running.lock();
         let Some(job) = running.get_mut(&(account, subject)) else {
@@ -98,7 +102,7 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
         true
     }
 
-    /// Adds the traces that were noted to those that still wait for an answer.
+    /// Moves the task's newly attached traces into `traces`, which holds those still awaiting a response.
     pub(super) fn take_traces(&self, account: AccountId, subject: K, traces: &mut Vec<Trace>) {
         if let Some(job) = self.running.lock().get_mut(&(account, subject)) {
             traces.append(&mut job.traces);
@@ -106,19 +110,19 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
         traces.truncate(TRACES_MAX);
     }
 
-    /// Whether something has arrived for a running task.
+    /// Returns whether the task has a pending summary.
     pub(super) fn has_next(&self, account: AccountId, subject: &K) -> bool {
         let running = self.running.lock();
         let job = running.get(&(account, subject.clone()));
         job.is_some_and(|job| job.arrived.is_some())
     }
 
-    /// Ends a task that has no more use.
+    /// Deregisters a task that is exiting early, discarding its pending summary.
     pub(super) fn stop(&self, account: AccountId, subject: &K) {
         self.running.lock().remove(&(account, subject.clone()));
     }
 
-    /// Whether half of the tasks run.
+    /// Returns whether at least half of the task slots are in use.
     pub(super) fn is_half_full(&self) -> bool {
         self.budget.used() >= JOBS_MAX / 2
     }

@@ -1,5 +1,5 @@
-//! XEP-0357: Push Notifications. Stores the registrations of clients, and notifies their push services. `wake`
-//! decides which device a stanza wakes.
+//! XEP-0357: Push Notifications. Stores clients' registrations and notifies their push services. The `wake` module
+//! decides which devices to notify.
 
 mod jobs;
 mod notify;
@@ -23,13 +23,13 @@ pub(crate) use jobs::TASKS;
 pub(crate) use strangers::OF_STRANGERS;
 use strangers::StrangerRates;
 
-/// Feature name, which also addresses messages between nodes.
+/// Feature name, also used to route messages between nodes.
 pub(crate) const NAME: &str = "push";
 
-/// Text in place of the message's own.
+/// Sent instead of the real message body.
 const PLACEHOLDER: &str = "New message";
 
-/// Stores the push services of clients, and notifies them.
+/// The feature that handles `<enable/>` and `<disable/>` requests and sends push notifications.
 pub struct Notifications {
     settings: Box<dyn Fn() -> PushSettings + Send + Sync>,
     notifications: Arc<Jobs<PushServiceId>>,
@@ -49,7 +49,7 @@ impl Notifications {
         })
     }
 
-    /// Counts an alert against the limits for strangers. Returns false if it must not wake the device.
+    /// Charges an alert against the stranger limits. Returns `false` if it must not wake the device.
     fn admit(&self, cx: &Context, account: &Account, device: &PushService, alert: &Alert) -> bool {
         if !alert.trust.is_stranger() {
             return true;
@@ -98,9 +98,10 @@ impl Feature for Notifications {
         let account = errors::owner(request)?;
         let parsed = PushRequest::parse(&request.payload)?;
         if matches!(&parsed, PushRequest::Enable { service, .. } if !can_be_service(&request.cx, service)) {
-            let text = "this address cannot be a push service; name the service of the app, without a resource";
+            let text = "this JID cannot be a push service; specify the app's push service, without a resource";
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
         }
+
         let changed = Devices::of(request.cx.router())
             .registrations
             .change_push(request.cx.router(), account, change(request, account, &parsed))
@@ -128,9 +129,9 @@ impl Feature for Notifications {
     }
 
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
-        // It has the same resource as before, so its registrations only have to be in memory.
+        // The resource is unchanged, so the registrations only need to be loaded, not reassigned.
         if let Err(error) = session.account.profile(cx.storage()).await {
-            tracing::warn!(target: "push", %error, "could not read the push registrations of a session");
+            tracing::warn!(target: "push", %error, "failed to read session's push registrations");
         }
     }
 
@@ -151,6 +152,7 @@ impl router::Push for Notifications {
                 trace(Step::NoPushAtLimit);
                 continue;
             }
+
             let first = self.notifications.begin(account.id, device.id, summary.clone());
             match self.notifications.add_trace(account.id, device.id, alert.trace) {
                 true => trace(Step::Pushed),
@@ -169,8 +171,8 @@ impl router::Push for Notifications {
     }
 }
 
-/// Whether an address may get notifications. They come from the host, which everybody here trusts. So they must reach
-/// no client: not directly, and not by way of a room.
+/// Returns whether `address` may receive notifications. They are sent from the host's JID, which all local entities
+/// trust, so they must never reach a client, either directly or through a room.
 fn can_be_service(cx: &Context, address: &Jid) -> bool {
     address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.trust_policy().is_relay(address)
 }
@@ -185,7 +187,7 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
             });
             let options = options.as_ref().map(|form| form.to_element().to_xml());
             let options = options.as_ref().map(String::as_bytes);
-            // A program that acts for the account has no login.
+            // An API client acting on the account's behalf has no login.
             let session = request.sender.as_ref().filter(|session| !session.jid.is_bare());
             let login = session.map(|session| storage::LoginVersions {
                 credentials: session.credentials_version(),
@@ -206,28 +208,28 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
     }
 }
 
-/// Gives a new session the registrations of its device. If that fails, they wake the device as one without a session.
+/// Associates a new session with its device's registrations. On failure, the device is woken as if it had no session.
 async fn find_registrations(cx: &Context, session: &Session) {
     if let Err(error) = Devices::of(cx.router())
         .registrations
         .assign_push(cx.router(), session, None)
         .await
     {
-        tracing::warn!(target: "push", %error, "could not give a new session the push registrations of its device");
+        tracing::warn!(target: "push", %error, "failed to assign push registrations to new session");
     }
 }
 
-/// What the settings allow a push service to learn of an alert.
+/// Builds the notification summary, revealing only what `settings` allows.
 fn summary(alert: &Alert, settings: &PushSettings) -> Summary {
     let text = match settings.message_text {
         PushText::None => None,
         PushText::Placeholder => Some(PLACEHOLDER),
-        // A call or an invitation has no text, and must wake as well.
+        // Calls and invitations have no body, but must still wake the device.
         PushText::Full => alert.text.as_deref().or(Some(PLACEHOLDER)),
     };
     Summary {
         messages: alert.count,
-        sender: alert.from.clone().filter(|_| settings.has_sender),
+        sender: if settings.has_sender { alert.from.clone() } else { None },
         text: text.map(str::to_owned),
     }
 }

@@ -1,4 +1,4 @@
-//! Notifications for the push service of one device, and its answers.
+//! Sends notifications to a device's push service and records the responses.
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
@@ -13,18 +13,18 @@ use tokio::time::{Instant, timeout};
 use super::{can_be_service, jobs::Jobs};
 use crate::Devices;
 
-/// Time that a push service has to answer.
+/// Time allowed for a push service to respond.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for which the next notification waits for the answer to the one before, and again for the database.
+/// Maximum time a notification waits for the previous one's response, and then again for that response to be stored.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// Period in which one success of each registration is stored. Most notifications then need no write.
+/// A registration's success is stored at most once per period, so that most notifications need no database write.
 const SUCCESS_PERIOD: Duration = Duration::from_mins(10);
 
-/// Start of the present period, and the registrations whose success was stored in it.
+/// The start of the current period, and the registrations whose success has been stored since then.
 #[derive(Default)]
 pub(super) struct Successes(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
 
-/// Sends the notifications of one registration.
+/// Sends the notifications for one registration.
 #[derive(Clone)]
 pub(super) struct Notifier {
     pub(super) cx: Context,
@@ -34,20 +34,21 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    /// Sends this summary, and then those that arrive meanwhile.
+    /// Sends `first`, then keeps sending until no summary is pending.
     pub(super) async fn run(self, jobs: Arc<Jobs<PushServiceId>>, first: Summary) {
         let (account, id) = (self.account.id, self.device.id);
         let (mut next, mut traces) = (Some(first), Vec::new());
         while let Some(summary) = next {
-            // The device may just have been logged out. A profile that is loaded already does not fail.
+            // Refresh the profile in case the device was just logged out. This cannot fail once the profile is loaded.
             let _ = self.account.profile(self.cx.storage()).await;
             if self.registration().is_none() {
                 return jobs.stop(account, &id);
             }
+
             jobs.take_traces(account, id, &mut traces);
             if let Some(result) = self.send(&summary, || jobs.has_next(account, &id)).await {
                 traces.drain(..).for_each(|trace| self.trace(trace, &result));
-                // The answer is stored even if this task goes on.
+                // Spawn the write so that it completes even if this task stops waiting for it.
                 let recording = self.clone().record(result, self.cx.begin_work());
                 let _ = timeout(WAIT_MAX, tokio::spawn(recording)).await;
             }
@@ -55,7 +56,7 @@ impl Notifier {
         }
     }
 
-    /// Records the answer of the service in the trace of a message.
+    /// Records the service's response in a message's delivery trace.
     fn trace(&self, trace: Trace, result: &Result<(), RequestError>) {
         let service = &self.device.service;
         let (step, detail) = match result {
@@ -67,13 +68,14 @@ impl Notifier {
             .trace_device(trace, step, &self.device.resource, &detail);
     }
 
-    /// The registration as it is now; `None` if it was removed.
+    /// Returns the registration's current state, or `None` if it has been removed.
     fn registration(&self) -> Option<Arc<PushService>> {
         let all = self.account.loaded()?.push();
         all.iter().find(|device| device.id == self.device.id).cloned()
     }
 
-    /// Sends a notification and returns the answer. Returns `None` if the service is slow and the next one is due.
+    /// Sends a notification and returns the outcome, or `None` if the service is slow and another notification is
+    /// waiting.
     async fn send(&self, summary: &Summary, is_next_due: impl Fn() -> bool) -> Option<Result<(), RequestError>> {
         let Some(notification) = self.notification(summary) else {
             return Some(Err(RequestError::Refused(Condition::JidMalformed.into())));
@@ -88,7 +90,7 @@ impl Notifier {
         }
     }
 
-    /// The request for the service; `None` if the present rules refuse its address.
+    /// Builds the notification IQ. Returns `None` if the stored JID is no longer acceptable as a push service.
     fn notification(&self, summary: &Summary) -> Option<Stanza> {
         let options = self.device.options.as_deref();
         let options = options.and_then(|xml| tree::parse(xml, ns::CLIENT).ok());
@@ -98,7 +100,7 @@ impl Notifier {
         Some(request.child(&summary.publish_to(&self.device.node, options)))
     }
 
-    /// Counts the answer of the service, and stores it for administrators.
+    /// Counts the outcome in the metrics and stores it for administrators.
     async fn record(self, result: Result<(), RequestError>, _work: WorkGuard) {
         let Self {
             cx,
@@ -113,13 +115,14 @@ impl Notifier {
             Err(_) => "failed",
         };
         base::metrics::PUSH_NOTIFICATIONS.with(label).increment();
+
         let services = cx.storage().push_services();
         let stored = match &result {
             Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => {
                 if !successes.add(device.id) {
                     return;
                 }
-                // Other nodes need not hear of this.
+                // The registration's state is unchanged, so there is no need to notify peers.
                 services.succeeded(device.id).await
             }
             Ok(()) => {
@@ -129,7 +132,7 @@ impl Notifier {
                     .await
             }
             Err(error) => {
-                tracing::debug!(target: "push", service = device.service, %error, "a push service was not notified");
+                tracing::debug!(target: "push", service = device.service, %error, "failed to notify push service");
                 Devices::of(cx.router())
                     .registrations
                     .change_push(
@@ -141,13 +144,13 @@ impl Notifier {
             }
         };
         if let Err(error) = stored {
-            tracing::warn!(target: "push", %error, "could not store the answer of a push service");
+            tracing::warn!(target: "push", %error, "failed to store push service response");
         }
     }
 }
 
 impl Successes {
-    /// Notes a success. Returns `false` if the registration had one in this period.
+    /// Records a success. Returns `false` if the registration already has one in the current period.
     fn add(&self, id: PushServiceId) -> bool {
         let mut period = self.0.lock();
         period.take_if(|(start, _)| start.elapsed() >= SUCCESS_PERIOD);
@@ -158,7 +161,7 @@ impl Successes {
     }
 }
 
-/// The reason of a failure, without the text of the service: that may quote the notification.
+/// Describes a failure, omitting the service's error text because it may quote the notification.
 fn reason(error: &RequestError) -> String {
     match error {
         RequestError::Refused(error) => error.condition.as_str().to_owned(),
@@ -166,8 +169,8 @@ fn reason(error: &RequestError) -> String {
     }
 }
 
-/// Whether an error says that the service cannot be reached, or cannot answer now. With any other, it does not want
-/// notifications for this client.
+/// Returns whether `error` means that the service is unreachable or temporarily unavailable. Any other error means that
+/// it does not want notifications for this client.
 fn may_pass(error: &StanzaError) -> bool {
     let is_outage = matches!(
         error.condition,

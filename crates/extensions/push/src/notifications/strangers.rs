@@ -1,4 +1,4 @@
-//! Rates at which strangers may wake a user's device. Their further messages wait without a notification.
+//! Rate limits on how often strangers can wake a device. Messages over the limit are queued without a notification.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -14,27 +14,28 @@ const LOCAL_STRANGERS: Rate = Rate::per(1, 10, 300);
 
 pub(crate) const OF_STRANGERS: Limit = Limit {
     name: "push_strangers",
-    subject: "Push notifications for one device that strangers cause",
+    subject: "Push notifications triggered by strangers, per device",
     unit: Unit::Count,
     bounds: &[
         ("all local strangers", Bound::Rate(LOCAL_STRANGERS)),
         ("local stranger", Bound::Rate(LOCAL_SENDER)),
         (
-            "all remote strangers, or all young accounts",
+            "all remote strangers, or all new accounts",
             Bound::Rate(REMOTE_STRANGERS),
         ),
-        ("remote domain or young account", Bound::Rate(REMOTE_DOMAIN)),
+        ("remote domain or new account", Bound::Rate(REMOTE_DOMAIN)),
     ],
-    excess: "The message waits without a notification.",
+    excess: "The message is queued without a notification.",
 };
 
-/// Hash of an account, a service and a node. It stays the same when the client enables push again.
+/// Hash of the account, push service and push node, which stays the same when the client re-enables push.
 type Device = u64;
 
-/// The rates of all devices.
+/// Rate limiter state for all devices.
 pub(super) struct StrangerRates {
     hasher: RandomState,
     by_origin: KeyedRate<(Device, String)>,
+    /// Aggregate limits, keyed by the sender's trust level and whether its account is new.
     together: KeyedRate<(Device, Trust, bool)>,
 }
 
@@ -49,7 +50,7 @@ impl Default for StrangerRates {
 }
 
 impl StrangerRates {
-    /// Counts a notification that a stranger of this origin causes. Returns false if there have been too many.
+    /// Charges a notification to a stranger from `origin`. Returns `false` if a rate limit is exceeded.
     pub(super) fn try_spend(
         &self,
         account: AccountId,

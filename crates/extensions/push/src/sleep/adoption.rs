@@ -1,4 +1,10 @@
-//! Sleeping sessions whose node stops or fails.
+//! Handover and failover for hibernating sessions.
+//!
+//! A stopping node offers its hibernating sessions to its peers. Sessions that it cannot hand over, and those on a node
+//! that fails, are orphaned until a node adopts them from their records. Each node first adopts its own shard of the
+//! orphans, and shortly afterward any that remain.
+//!
+//! Invariant: a node revives a session only if it owns the record or has just claimed it in the database.
 
 use std::{
     collections::VecDeque,
@@ -20,31 +26,31 @@ use tokio::{
 use super::{Ending, Lost, Sleeper, Stream, record::Record, restore_rooms, sleep_state};
 use crate::Hibernator;
 
-/// Time between two searches for sessions without a node. A change of the cluster starts one at once.
+/// Interval between scans for orphaned sessions. A membership change triggers one immediately.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
-/// Time for which each node adopts only its share of the sessions.
+/// Time allowed for each node to adopt its own shard before any node may adopt the rest.
 const SHARE_TIME: Duration = Duration::from_secs(2);
-/// Time without a heartbeat after which a server outside of this cluster has failed, in milliseconds.
+/// Time without a heartbeat after which a node outside this cluster is considered failed.
 const SILENCE_MAX_MILLIS: i64 = 30_000;
-/// Time before the failure of its node up to which a client with a connection is taken to have got everything.
-/// It is longer than the cluster needs to notice a failure.
+/// A client that was connected when its node failed is assumed to have received everything older than this. Longer than
+/// the cluster takes to detect a failure.
 const CONNECTED_GAP: Duration = Duration::from_secs(30);
-/// Days after which kept messages are deleted.
+/// Retention period for buffered room messages.
 const KEEP_DAYS: u32 = 30;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-/// Sessions that are adopted at the same time. Each needs the database.
+/// Maximum number of concurrent adoptions, each of which queries the database.
 const CONCURRENT_ADOPTIONS: usize = 16;
-/// Sessions that move at the same time. They fill one batch of the cluster's log.
+/// Maximum number of concurrent handovers, sized to fill one batch in the cluster log.
 const CONCURRENT_MOVES: usize = 256;
 
-/// Sessions that a search adopts.
+/// The orphaned sessions that a scan may adopt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     OwnShare,
     All,
 }
 
-/// The server that has had a record.
+/// The node that previously owned a record.
 #[derive(Clone, Copy)]
 struct Former<'a> {
     key: &'a str,
@@ -52,7 +58,7 @@ struct Former<'a> {
 }
 
 impl Hibernator {
-    /// Adopts the sessions that have lost their node, as long as the server runs.
+    /// Adopts orphaned sessions in a loop until this node stops.
     pub async fn adopt_sessions(&self, router: &Arc<Router>) {
         let (mut scope, mut clean_up_at) = (Scope::OwnShare, Instant::now() + SEARCH_INTERVAL);
         while !self.is_stopping() {
@@ -64,8 +70,9 @@ impl Hibernator {
                 result = sleeping.delete_older(self.storage.cutoff_days(KEEP_DAYS)).await;
             }
             if let Err(error) = &result {
-                tracing::warn!(target: "router", %error, "could not read sleeping sessions; retrying in 2 s");
+                tracing::warn!(target: "router", %error, "failed to read hibernating sessions; retrying in 2 s");
             }
+
             let is_complete = result.is_ok() && scope == Scope::All;
             let pause = if is_complete { SEARCH_INTERVAL } else { SHARE_TIME };
             scope = match timeout(pause, self.nodes_changed.notified()).await {
@@ -94,12 +101,13 @@ impl Hibernator {
             if sessions.is_empty() {
                 continue;
             }
-            // The record of a session that has just ended here must be gone.
+
+            // Flush pending deletions, so that a session that has just ended on this node is not revived.
             self.records.flush_records(router).await;
             let progress = &Arc::new(sleeping.progress(key).await?);
             let former = Former { key, progress };
             let adopt = |session| async move { self.adopt(router, &session, former).await };
-            // After an error the others go on: one that is cancelled would leave a session without a task.
+            // Run every adoption to completion even after an error. Canceling one would leave a session without a task.
             let adoptions = stream::iter(sessions).map(adopt).buffer_unordered(CONCURRENT_ADOPTIONS);
             adoptions
                 .fold(Ok(()), |all, one| std::future::ready(all.and(one)))
@@ -108,7 +116,7 @@ impl Hibernator {
         Ok(())
     }
 
-    /// Whether another server may still have its sessions.
+    /// Returns whether another node may still be serving its sessions.
     fn is_serving(&self, server: &Server) -> bool {
         let peers = self.cluster_state.peers();
         let is_member = matches!(
@@ -129,13 +137,13 @@ impl Hibernator {
         hasher.finish() % (others.len() as u64 + 1) == others.iter().filter(|other| **other < me).count() as u64
     }
 
-    /// Whether a session of this node has the record, or is about to replace it.
+    /// Returns whether a local session owns `record` or is about to replace it.
     fn has_recorded(&self, record: &SleepingSession) -> bool {
         let session = record.jid.parse().ok().and_then(|jid| self.directory.find(&jid));
         session.is_some_and(|session| sleep_state(&session).lock().is_recorded)
     }
 
-    /// Creates a session from its record, unless its device has another one by now.
+    /// Restores a session from its record, unless the device has since started a new session.
     async fn adopt(
         &self,
         router: &Arc<Router>,
@@ -154,7 +162,8 @@ impl Hibernator {
         if self.session_table.is_bound(&jid) {
             return sleeping.delete(stored, former.key).await;
         }
-        // A record that a later version has written is left to its nodes.
+
+        // Leave records written by a newer version to the nodes that can decode them.
         let record = sleeping.record(stored.account, &stored.stream).await?;
         let Some(record) = record.as_deref().and_then(Record::decode) else {
             return Ok(());
@@ -162,6 +171,7 @@ impl Hibernator {
         if former.key != me && !sleeping.take_over(stored, former.key, me).await? {
             return Ok(());
         }
+
         let account = self.accounts.find(&jid.to_bare()).await?;
         let Some(account) = account.filter(|account| account.id == stored.account) else {
             return sleeping.delete(stored, me).await;
@@ -170,12 +180,13 @@ impl Hibernator {
         match self.revive(router, &account, record, former.progress).await {
             // The password has changed, or the account is locked.
             Err(Condition::NotAuthorized) => sleeping.delete(stored, me).await,
-            // The next search tries again, or finds a new session.
+            // After any other error, the next scan either retries or finds that a new session exists.
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// Binds the session of a record, and starts its task. A session whose time is over ends there, and so leaves its rooms.
+    /// Binds a recorded session and starts its task. An expired session is also revived, so that its task can end it
+    /// and leave its rooms.
     async fn revive(
         &self,
         router: &Arc<Router>,
@@ -189,6 +200,7 @@ impl Hibernator {
             .unwrap_or(Timestamp::UNIX_EPOCH)
             .max(progress.until)
             .max(record.written_at);
+
         let session = self
             .session_table
             .new_session(record.entry.jid.clone(), account, record.client());
@@ -197,6 +209,7 @@ impl Hibernator {
         session.stats.set_connected(false);
         let since = restore_stream(&session, &mut record.stream, now);
         router.bind_adopted(&session).await.map_err(|error| error.condition)?;
+
         router.on_disconnected(&session);
         let cx = router.context();
         for feature in router.features().iter() {
@@ -214,8 +227,8 @@ impl Hibernator {
         tokio::spawn(sleeper.run(VecDeque::new()));
     }
 
-    /// Lets the sessions that sleep now leave this node, because it stops: they move to other nodes, or wait in the
-    /// database.
+    /// Hands over all hibernating sessions because this node is stopping. Each one either moves to a peer or stays in
+    /// the database until it is adopted.
     pub(crate) async fn send_sleepers_away(&self) {
         self.is_stopping.store(true, Ordering::Release);
         let sleeping = stream::iter(self.directory.all());
@@ -237,27 +250,33 @@ impl Hibernator {
         leaving.await;
     }
 
-    /// Moves a sleeping session to another node. Returns false if it is still here.
+    /// Offers a hibernating session to a peer. Returns `false` if the session is still on this node.
     pub(super) async fn move_sleeping(&self, router: &Arc<Router>, session: &Arc<Session>) -> bool {
+        if !router.is_active() {
+        return false;
+        }
         let nodes = self.cluster_state.peers().nodes();
         let turn = usize::try_from(session.generation).unwrap_or(0);
         let node = turn.checked_rem(nodes.len()).map(|place| nodes[place]);
-        match node.filter(|_| router.is_active()).zip(Record::encode(session)) {
+        match node.zip(Record::encode(session)) {
             Some((node, record)) => router.transfers().offer_session(router, node, session, record).await,
             None => false,
         }
     }
 
-    /// Takes over a sleeping session from a node that stops. Returns whether it is here now.
+    /// Accepts a hibernating session from a stopping peer. Returns whether the transfer succeeded.
     pub(crate) async fn take_sleeping(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool {
-        let record = Record::decode(&transferred.state).filter(|_| router.is_active() && !self.is_stopping());
-        let Some(mut record) = record else { return false };
+        if !router.is_active() || self.is_stopping() {
+        return false;
+        }
+        let Some(mut record) = Record::decode(&transferred.state) else { return false };
         let Ok(Some(account)) = self.accounts.find(&record.entry.jid.to_bare()).await else {
             return false;
         };
         if account.profile(&self.storage).await.is_err() {
             return false;
         }
+
         let Ok((session, _)) = router
             .transfers()
             .install_transferred(router, &account, record.client(), transferred)
@@ -272,21 +291,21 @@ impl Hibernator {
         true
     }
 
-    /// Ends a session without a word, because another node has adopted it while this one was cut off. Returns false if
-    /// `other` is a new session with the same full JID.
+    /// Silently ends a session that a peer adopted while this node was partitioned. Returns `false` if `other` is
+    /// instead a new session with the same full JID.
     pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
         let is_recorded = sleep_state(session).lock().is_recorded;
         let is_adopted = is_recorded && other.bound_at == session.client.bound_at;
         if is_adopted {
             sleep_state(session).lock().ending = Ending::AdoptedElsewhere;
-            let text = "the server was cut off from its cluster";
+            let text = "this node lost contact with its cluster";
             session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
         }
         is_adopted
     }
 }
 
-/// Gives an adopted session its stream. Returns the time since which it sleeps.
+/// Restores an adopted session's stream state and returns the time at which hibernation began.
 fn restore_stream(session: &Session, stream: &mut Stream, now: Timestamp) -> Timestamp {
     let unknown = Lost {
         at: now,

@@ -1,4 +1,5 @@
-//! Stanzas that a sleeping session collects for a client that resumes its stream. It keeps only what is of use later.
+//! Stanzas that a hibernating session holds in case its client resumes the stream. Transient and superseded stanzas are
+//! discarded.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -8,33 +9,33 @@ use router::{Delivery, is_transient};
 
 const SESSION_BYTES_MAX: usize = 1 << 20;
 pub(super) const NODE_BYTES_MAX: usize = 256 << 20;
-/// Memory of a stanza besides its XML, in bytes.
+/// Estimated memory used by a stanza in addition to its XML, in bytes.
 const STANZA_OVERHEAD: usize = 400;
 
 pub(crate) const BACKLOG: Limit = Limit {
     name: "sleep_backlog",
-    subject: "Stanzas that wait in memory for a sleeping phone",
+    subject: "Stanzas held in memory for a hibernating session",
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(NODE_BYTES_MAX)),
         ("session", Bound::Fixed(SESSION_BYTES_MAX)),
     ],
-    excess: "The phone cannot resume its session, and logs in anew. It stays in its rooms, is woken, and loses no \
-             message.",
+    excess: "The device cannot resume its session and must log in again. It stays in its rooms, is still woken, and \
+         loses no messages.",
 };
 
-/// Kind of stanza of which only the latest one of each sender counts.
+/// A kind of stanza for which only each sender's latest one matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Topic {
     Presence,
-    /// How far an occupant has read (XEP-0333).
+    /// An occupant's read marker (XEP-0333).
     Marker,
 }
 
-/// Stanzas in the order of their arrival.
+/// A size-limited queue of stanzas in arrival order.
 pub(super) struct Backlog {
     stanzas: BTreeMap<u64, Delivery>,
-    /// Places of the stanzas that a later one replaces.
+    /// Sequence numbers of the stanzas that a newer one would supersede.
     replaceable: HashMap<(Jid, Topic), u64>,
     next_place: u64,
     memory: Permit<()>,
@@ -42,10 +43,11 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Creates the backlog behind the stanzas that a stream keeps. Returns `None` if there is no room for these.
+    /// Creates an empty backlog, charging the stream's `unacked` stanzas to its budget. Returns `None` if they do not
+    /// fit.
     pub(super) fn after(unacked: &[&Delivery], budget: &Budget<()>) -> Option<Self> {
         let bytes: usize = unacked.iter().copied().map(size).sum();
-        // A client that resumes and acknowledges nothing must not get more room each time.
+        // Cap the allowance, so that a client cannot grow it by repeatedly resuming without acking.
         let bytes_max = bytes.min(SESSION_BYTES_MAX) + SESSION_BYTES_MAX;
         if bytes > bytes_max {
             return None;
@@ -59,17 +61,19 @@ impl Backlog {
         })
     }
 
-    /// Adds a stanza, unless it is of no use later. Returns it if there is no room.
+    /// Appends a stanza unless it is transient. Returns the stanza as an error if the backlog is full.
     pub(super) fn push(&mut self, delivery: Delivery) -> Result<(), Delivery> {
         let stanza = &delivery.stanza;
         if delivery.log_id.is_none() && is_transient(stanza) {
             return Ok(());
         }
+
         let key = stanza.from.clone().zip(topic(stanza));
         let outdated = key.as_ref().and_then(|key| self.replaceable.remove(key));
         if let Some(outdated) = outdated.and_then(|place| self.stanzas.remove(&place)) {
             self.memory.set(self.memory.amount() - size(&outdated));
         }
+
         if self.memory.amount() + size(&delivery) > self.bytes_max {
             BACKLOG.count_refusal();
             return Err(delivery);
@@ -77,9 +81,11 @@ impl Backlog {
         if self.memory.try_grow(size(&delivery)).is_err() {
             return Err(delivery);
         }
+
         match (key, &stanza.from) {
             (Some(key), _) => _ = self.replaceable.insert(key, self.next_place),
-            // Only its presence tells who an occupant is, and whose key decrypts the message.
+            // Keep the presence that precedes a message: it identifies the occupant, and thus the key needed for
+            // decryption.
             (None, Some(from)) => _ = self.replaceable.remove(&(from.clone(), Topic::Presence)),
             (None, None) => {}
         }
@@ -110,7 +116,7 @@ fn is_room_marker(stanza: &Stanza) -> bool {
         && !stanza.has("body", ns::CLIENT)
 }
 
-/// Whether a client that is far behind can do without a message of a room.
+/// Returns whether `stanza` is a room message that can be dropped for a client that has fallen behind.
 pub(crate) fn is_of_no_use_later(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Message(MessageType::Groupchat) && (is_transient(stanza) || is_room_marker(stanza))
 }
@@ -120,7 +126,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// A stanza by a letter and its sender: `p` presence, `m` message, `t` typing, `r` read marker. Its ID is its number.
+    /// Builds a stanza with the ID `number`. The first character of `word` selects the kind (`p` presence, `m` message,
+    /// `t` typing, `r` read marker) and the rest is the sender's nickname.
     fn delivery(number: usize, word: &str) -> Delivery {
         let (kind, nick) = word.split_at(1);
         let (name, inside) = match kind {
@@ -144,7 +151,7 @@ mod tests {
             ("ta tb ma ta", "2"),
             ("pa pb pa", "1 2"),
             ("ra rb ra ma ma", "1 2 3 4"),
-            // The presence before a message stays.
+            // Presence that precedes a message is kept.
             ("pa ma pa pa", "0 1 3"),
             ("pa mb pa", "1 2"),
             ("pa ra pa", "1 2"),

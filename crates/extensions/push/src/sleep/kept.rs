@@ -1,8 +1,10 @@
-//! Messages of rooms without an archive. A client that cannot resume its stream would find only the last ones, in the
-//! room's history. So a sleeping session writes them to the database, and the next session of its device gets them when
-//! it enters the room.
+//! Buffers messages from rooms that have no archive.
 //!
-//! The archive of a temporary room does not count. It ends with the last occupant, which may be the sleeping session.
+//! A client that cannot resume its stream would find only the most recent of these in the room's history. A hibernating
+//! session therefore writes them to the database, and the device's next session receives them when it joins the room.
+//!
+//! Temporary rooms are treated as having no archive, because theirs disappears with the last occupant, which may be the
+//! hibernating session.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,47 +24,50 @@ use crate::Devices;
 const SESSION_BYTES_MAX: usize = 2 << 20;
 const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
 const ACCOUNT_BYTES_MAX: usize = 4 * SESSION_BYTES_MAX;
-/// Size with which the smallest message counts, in bytes. So a login can read all messages at once.
+/// Minimum size charged per message. This bounds the message count, so that a login can read them all in one query.
 const MESSAGE_BYTES_MIN: usize = SESSION_BYTES_MAX / Sleeping::KEPT_MAX as usize;
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
-/// Messages that may wait until their rooms have said whether they have an archive. Further ones are kept.
+/// Maximum number of messages held while waiting to learn whether their rooms have an archive. Any more are buffered
+/// unconditionally.
 const UNDECIDED_MAX: usize = 20;
-/// Messages of the rooms' histories that a new session remembers.
+/// Maximum number of message fingerprints that a new session remembers for deduplication.
 const SHOWN_MAX: usize = 10_000;
-/// ID of the requests for the features of a room. Their answers are not for the client.
+/// IQ ID for the disco#info queries sent to rooms. Responses with this ID are not forwarded to the client.
 pub(super) const DISCO_ID: &str = "sleep-disco";
 
 pub(crate) const KEPT: Limit = Limit {
     name: "sleep_room_messages",
-    subject: "Messages of temporary rooms, and of rooms without an archive, that are stored for a sleeping phone",
+    subject: "Messages from temporary or unarchived rooms that are stored for a hibernating session",
     unit: Unit::Bytes,
     bounds: &[
         (
-            "server, while they wait for the database",
+            "server, awaiting a database write",
             Bound::Fixed(UNWRITTEN_BYTES_MAX),
         ),
         ("account", Bound::Fixed(ACCOUNT_BYTES_MAX)),
         ("session", Bound::Fixed(SESSION_BYTES_MAX)),
         ("local room or remote domain", Bound::Fixed(SOURCE_BYTES_MAX)),
     ],
-    excess: "The phone is still woken. Of the further messages it finds only those in the history of the room. A message \
-             counts as 1 KiB at least.",
+    excess: "The device is still woken, but can retrieve further messages only from the room's history. Each message \
+         counts as at least 1 KiB.",
 };
 
-/// Keeps the messages for one sleeping session.
+/// Buffers room messages in the database for one hibernating session.
 pub(super) struct Keeper {
     router: Arc<Router>,
     session: Arc<Session>,
+    /// IDs of the messages buffered so far.
     ids: Vec<LogId>,
-    /// Size of the kept messages, by local room or remote domain.
+    /// Buffered bytes per local room or remote domain.
     bytes: HashMap<String, usize>,
-    /// Size of the messages that the account had before. It is read when the first message arrives.
+    /// Bytes that were already buffered for the account. Loaded when the first message arrives.
     earlier_bytes: Option<usize>,
-    /// Messages of rooms that have not said yet whether they have an archive.
+    /// Messages from rooms that have not yet reported whether they have an archive.
     undecided: Vec<(LogId, Stanza)>,
 }
 
-/// Whether a stanza is a part of a room's conversation: a message for the user, or one that changes an earlier one.
+/// Returns whether `stanza` is part of a room's conversation: either a user-visible message or one that modifies an
+/// earlier message.
 fn is_conversation(stanza: &Stanza) -> bool {
     let is_change = |child: &Child| [ns::RETRACT, ns::FASTEN, ns::REACTIONS].contains(&child.ns());
     stanza.kind == Kind::Message(MessageType::Groupchat) && (must_see(stanza) || stanza.children.iter().any(is_change))
@@ -80,16 +85,20 @@ impl Keeper {
         }
     }
 
-    /// Keeps a message of one of the session's rooms, unless an archive has it. Returns its ID if it may be kept.
+    /// Buffers a message from one of the session's rooms, unless the room archives it. Returns its ID if it may end up
+    /// in the buffer.
     pub(super) async fn offer(&mut self, delivery: &Delivery) -> Option<LogId> {
-        let from = delivery.stanza.from.as_ref();
-        let room = from.filter(|_| is_conversation(&delivery.stanza))?.to_bare();
+        if !is_conversation(&delivery.stanza) {
+        return None;
+        }
+        let room = delivery.stanza.from.as_ref()?.to_bare();
         let has_archive = sleep_state(&self.session).lock().rooms.find(&room)?.has_archive;
-        // Most rooms give IDs only to messages that they archive. Those of Hearth give one to each message.
+        // Most servers assign stanza IDs only to archived messages, but Hearth's rooms assign one to every message.
         let has_id = StanzaId::find(&delivery.stanza, &room).is_some();
         if has_id && has_archive == Some(true) {
             return None;
         }
+
         let clock = self.router.storage().clock();
         let mut message = Delivery::storable((*delivery.stanza).clone(), delivery.storable_id(clock));
         if !message.stanza.has("delay", ns::DELAY) {
@@ -101,6 +110,7 @@ impl Keeper {
             self.keep(id, &message.stanza);
             return Some(id);
         }
+
         let is_asked = self.undecided.iter().any(|(_, other)| is_from(other, &room));
         self.undecided.push((id, *message.stanza));
         if !is_asked {
@@ -111,12 +121,17 @@ impl Keeper {
         Some(id)
     }
 
-    /// Handles the answer of a room about its features. After an error its messages are kept, and it is asked again.
+    /// Handles a room's disco#info response. On an error, the undecided messages are buffered and the next message
+    /// triggers another query.
     pub(super) async fn decide(&mut self, answer: &Stanza) {
         let Some(room) = answer.from.as_ref().filter(|from| from.is_bare()) else {
             return;
         };
-        let features = answer.find("query", ns::DISCO_INFO).filter(|_| !answer.kind.is_error());
+        let features = if answer.kind.is_error() {
+        None
+        } else {
+        answer.find("query", ns::DISCO_INFO)
+        };
         let has_archive = features.map(Child::to_element).map(|features| {
             let has = |prefix| (features.elements().filter_map(|it| it.get("var"))).any(|var| var.starts_with(prefix));
             has(ns::MAM_PREFIX) && !has("muc_temporary")
@@ -124,10 +139,14 @@ impl Keeper {
         if let Some(room) = sleep_state(&self.session).lock().rooms.find(room) {
             room.has_archive = has_archive;
         }
+
         let undecided = mem::take(&mut self.undecided).into_iter();
         let decided: Vec<_>;
         (decided, self.undecided) = undecided.partition(|(_, message)| is_from(message, room));
-        for (id, message) in decided.iter().filter(|_| has_archive != Some(true)) {
+        if has_archive == Some(true) {
+        return;
+        }
+        for (id, message) in &decided {
             self.read_earlier().await;
             self.keep(*id, message);
         }
@@ -160,6 +179,7 @@ impl Keeper {
             router.tracer().trace_session(session, message, router::Step::QuotaFull);
             return KEPT.count_refusal();
         }
+
         if let Ok(memory) = Devices::of(router).hibernator.unwritten.try_take((), message.size()) {
             router.tracer().trace_session(session, message, router::Step::Stored);
             self.bytes.insert(source.to_owned(), of_source);
@@ -170,14 +190,14 @@ impl Keeper {
         }
     }
 
-    /// Keeps the messages of rooms that have not answered, because the session ends here.
+    /// Buffers the messages from rooms that have not responded. Called when the session ends on this node.
     pub(super) fn finish(&mut self) {
         for (id, message) in mem::take(&mut self.undecided) {
             self.keep(id, &message);
         }
     }
 
-    /// Deletes the kept messages, because the client gets them from the backlog.
+    /// Deletes the buffered messages. Called on resumption, when the client receives them from the backlog instead.
     pub(super) fn discard(&mut self) {
         self.undecided.clear();
         if !self.ids.is_empty() {
@@ -193,20 +213,20 @@ fn is_from(message: &Stanza, room: &Jid) -> bool {
     (message.from.as_ref()).is_some_and(|from| from.bare_str() == room.bare_str())
 }
 
-/// The kept messages of a new session. It must not get a message both as a kept one and from the history of its room,
-/// whichever comes first.
+/// Tracks the replay of buffered messages to a new session. Ensures that a message in both the buffer and the room's
+/// history is delivered only once, whichever copy comes first.
 #[derive(Debug, Default)]
 pub(super) struct Shown {
     step: Step,
-    /// Kept messages of rooms that the client has not entered yet.
+    /// Buffered messages from rooms that the client has not joined yet.
     waiting: Vec<(LogId, Stanza)>,
-    /// Fingerprints of the messages from histories that the session has got while the kept ones were not read yet.
+    /// Fingerprints of the room history delivered before the buffer was loaded.
     history: HashSet<u64>,
-    /// Fingerprints of the messages that it has got from the database.
+    /// Fingerprints of the messages replayed from the database.
     replayed: HashSet<u64>,
 }
 
-/// How far a session is with reading its kept messages.
+/// Progress in loading a session's buffered messages.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Step {
     #[default]
@@ -216,7 +236,8 @@ enum Step {
 }
 
 impl Shown {
-    /// For a session that gets no more kept messages. Those that it has not got stay in the database.
+    /// Returns the state for a session that will receive no more buffered messages. Undelivered ones stay in the
+    /// database.
     pub(super) fn after_kept() -> Self {
         Self {
             step: Step::After,
@@ -225,7 +246,7 @@ impl Shown {
     }
 }
 
-/// Hash of the sender, the ID and the text of a room's message; `None` if it has no ID. It is the same on all nodes.
+/// Hashes a room message's sender, ID and body, consistently across nodes. Returns `None` if the message has no ID.
 pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
     let room = message.from.as_ref()?.to_bare();
     let id = message.id.as_deref().map(str::to_owned);
@@ -237,7 +258,8 @@ pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
 }
 
 impl RoomTracker {
-    /// Reads the messages that were kept for the device of a new session, once it is available and has push.
+    /// Loads the messages buffered for a new session's device. Called once the session is available and has push
+    /// enabled.
     pub(crate) async fn read_kept(&self, router: &Arc<Router>, session: &Arc<Session>) {
         {
             let shown = &mut sleep_state(session).lock().shown;
@@ -246,8 +268,9 @@ impl RoomTracker {
             }
             shown.step = Step::Reading;
         }
+
         let kept = self.storage.sleeping().kept(session.account.id, session.resource());
-        // After a failure they wait for the next login.
+        // On failure, the messages stay buffered until the next login.
         let kept = self
             .records
             .read_in_time(router, kept)
@@ -263,8 +286,8 @@ impl RoomTracker {
         self.send_kept(router, session);
     }
 
-    /// Sends a session the kept messages of the rooms that it has entered. Clients ignore those of other rooms. If it
-    /// falls asleep before it has acknowledged them, they are kept again.
+    /// Delivers the buffered messages for the rooms that the session has joined, since clients ignore messages from
+    /// other rooms. They are buffered again if the session hibernates before acking them.
     pub(crate) fn send_kept(&self, router: &Arc<Router>, session: &Session) {
         let (due, history): (Vec<_>, _) = {
             let state = &mut *sleep_state(session).lock();
@@ -278,7 +301,8 @@ impl RoomTracker {
             state.shown.waiting.shrink_to_fit();
             (due, mem::take(&mut state.shown.history))
         };
-        // The sender may be blocked by now. The stream checks the block list of the server.
+
+        // The user may have blocked the sender since. The server-wide blocklist is checked by the stream.
         let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
         let (mut seen, mut sent): (HashSet<u64>, _) = (history, Vec::new());
         for (id, message) in due {
@@ -294,6 +318,7 @@ impl RoomTracker {
             }
             sent.push(id);
         }
+
         if !sent.is_empty() {
             self.records
                 .write_change(router, SleepChange::Discard(session.account.id, sent), None);
@@ -301,8 +326,8 @@ impl RoomTracker {
     }
 }
 
-/// Notes that the session is about to get a stanza. Returns false for a message from a room's history that it has got
-/// from the database. A client that enters the room again later gets the whole history.
+/// Deduplicates room history, returning `false` for a message that was already replayed from the database. Each message
+/// is suppressed only once, so a client that rejoins later gets the full history.
 pub(crate) fn note_history(session: &Session, stanza: &Stanza) -> bool {
     if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
         return true;
@@ -318,7 +343,8 @@ pub(crate) fn note_history(session: &Session, stanza: &Stanza) -> bool {
     !shown.replayed.remove(&message)
 }
 
-/// Notes that the session gets a message from the log. If it is one of a room, the room's history does not repeat it.
+/// Records that a stored room message is being replayed, so that its copy in the room's history is suppressed. Other
+/// messages are ignored.
 pub fn note_replayed(session: &Session, message: &Stanza) {
     if message.kind == Kind::Message(MessageType::Groupchat) {
         let replayed = &mut sleep_state(session).lock().shown.replayed;

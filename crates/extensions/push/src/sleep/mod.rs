@@ -1,28 +1,27 @@
-//! Sessions that sleep: their device has push (XEP-0357) and has lost its connection. They last for days.
+//! Session hibernation, which keeps a push-enabled (XEP-0357) session alive for days after it loses its connection.
 //!
-//! A sleeping session stays available and in its rooms, so that what arrives for it can wake the device. At first it
-//! collects a backlog, and its client can resume the stream (XEP-0198 §5). It *gives up resumption* when the backlog is
-//! full, when it has to enter a room again, or when its node changes. From then on it keeps nothing in memory. The client
-//! logs in anew, and finds its messages in the account's log and in the archives of the rooms. Messages of rooms without
-//! an archive are *kept* in the database for it.
+//! A hibernating session remains available and stays in its rooms, so that incoming stanzas can wake the device.
+//! Initially it collects a backlog and the client can resume the stream (XEP-0198 §5). The session becomes
+//! *unresumable* when the backlog fills up, when it has to rejoin a room, or when it changes nodes. From then on it
+//! holds no stanzas in memory: the client must log in again and fetch its messages from the account's log and the room
+//! archives. Messages from rooms without an archive are *buffered* in the database.
 //!
-//! Each resumable session with push has a *record* in the database, also while it has a connection.
+//! Invariant: every resumable session with push has a *record* in the database, even while connected, so that it can
+//! outlive its node:
 //!
-//! | its node | the session |
-//! |---|---|
-//! | is drained | moves to another node, like a resumed stream |
-//! | stops as the last one | ends here, and nobody is told. The server *adopts* it from the record at its next start |
-//! | fails | is adopted from the record by another node, or by the server at its next start |
+//! - If the node is drained, the session moves to another node in the same way as a resumed stream.
+//! - If the last node stops, the session ends silently and is *adopted* from its record at the next start.
+//! - If the node fails, the session is adopted by a peer, or by the same node when it restarts.
 //!
-//! | topic | file |
-//! |---|---|
-//! | the task of a sleeping session | `sleeper` |
-//! | stanzas for a client that resumes its stream | `backlog` |
-//! | rooms that a session is in, and how it stays in them | `rooms` |
-//! | strangers to whom these rooms have shown its full JID | `room_viewers` |
-//! | messages of rooms without an archive | `kept` |
-//! | the record, and writing it | `record` |
-//! | sessions of servers that stop or fail | `adoption` |
+//! # Modules
+//!
+//! - `task`: the task that drives a hibernating session
+//! - `backlog`: stanzas held for resumption
+//! - `rooms`: tracking and rejoining a session's rooms
+//! - `room_viewers`: strangers who have seen the session's full JID in a room
+//! - `room_buffer`: messages from rooms without an archive
+//! - `record`: the record format and its writer
+//! - `adoption`: handover and failover
 
 mod adoption;
 mod backlog;
@@ -58,7 +57,7 @@ pub(crate) use record::UNWRITTEN;
 pub(crate) use rooms::{EnteredRooms, RoomTracker, is_author_of, is_in_room_of};
 pub(crate) use sleeper::Sleeper;
 
-/// This crate's state of one session.
+/// Per-session push and hibernation state.
 #[derive(Debug, Default)]
 struct Device {
     unconfirmed: Unconfirmed,
@@ -110,27 +109,28 @@ fn sleep_state(session: &Session) -> &Mutex<State> {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Present if the client can resume its stream, and sessions may sleep.
+    /// Set if the stream is resumable and hibernation is enabled.
     stream: Option<Box<Stream>>,
     rooms: EnteredRooms,
     shown: Shown,
-    /// Whether the session has a record, or gets one soon.
+    /// Whether the session has a record, or one is about to be written.
     is_recorded: bool,
-    /// Whether the record waits for the database.
+    /// Whether a write of the record is queued.
     is_queued: bool,
     ending: Ending,
-    /// Asks the sleeping session to leave this node. It is dropped when the session has left.
+    /// Set to request that the hibernating session leave this node. Dropping the sender signals that it has left.
     leave: Option<oneshot::Sender<()>>,
 }
 
-/// What becomes of a session when it ends on this node.
+/// The fate of a session once it ends on this node.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Ending {
+    /// The session ends permanently.
     #[default]
     Final,
-    /// The node stops, and the session goes on from its record.
+    /// The node is stopping, and the session will be restored from its record.
     GoesOn,
-    /// Another node has adopted the session while this one was cut off.
+    /// A peer adopted the session while this node was partitioned from the cluster.
     AdoptedElsewhere,
 }
 
@@ -140,28 +140,27 @@ impl State {
     }
 }
 
-/// The resumable stream of a session.
+/// A session's resumable stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Stream {
-    /// ID with which the client resumes it.
+    /// The stream management resumption ID.
     id: String,
-    /// Time for which the session may sleep, in seconds.
+    /// Maximum time that the session may hibernate, in seconds.
     sleep_secs: u32,
-    /// Present while the session sleeps.
+    /// Set while the session is hibernating.
     lost: Option<Lost>,
 }
 
-/// The end of a stream's last connection.
+/// The stream's state at the moment it lost its connection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Lost {
     /// When the connection was lost.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     at: Timestamp,
-    /// Number of the client's stanzas that were handled. Unknown if the node has failed before the connection, or
-    /// if a bounce was in flight.
+    /// Number of stanzas handled from the client. `None` if the node failed while the client was connected, or if a
+    /// bounce was in flight.
     handled: Option<u32>,
-    /// Stored messages that the client may have got: the number of each in the stream, and its row or its ID as a kept
-    /// message.
+    /// Stored messages that the client may have received, as pairs of stream sequence number and log or buffer ID.
     unacked: Vec<(u32, i64)>,
 }
 
@@ -174,13 +173,14 @@ pub struct Hibernator {
     session_table: Arc<SessionTable>,
     tracer: Arc<Tracer>,
     records: Arc<Records>,
+    /// Memory budget shared by all backlogs on this node.
     backlogs: Budget<()>,
-    /// Bytes of kept messages that wait for the database.
+    /// Memory budget for buffered room messages that have yet to be written.
     unwritten: Budget<()>,
-    /// Notified when sessions may have lost their node.
+    /// Signaled when a cluster membership change may have orphaned sessions.
     nodes_changed: Notify,
     is_stopping: AtomicBool,
-    /// Start of this node.
+    /// When this node started.
     started_at: Timestamp,
 }
 
@@ -202,8 +202,8 @@ impl Hibernator {
         }
     }
 
-    /// Notes that the client of a session can resume its stream with this ID. If its device has push, the session sleeps
-    /// for `sleep_secs` seconds after it has lost its connection. With 0 it does not sleep.
+    /// Marks the session's stream as resumable under `id`. If the device has push enabled, the session hibernates for
+    /// up to `hibernation_secs` after a disconnect. Zero disables hibernation.
     pub(crate) fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, sleep_secs: u32) {
         let stream = Stream {
             id: id.to_owned(),
@@ -214,7 +214,7 @@ impl Hibernator {
         self.records.update_record(router, session);
     }
 
-    /// Handles that [`Session::has_push`] may have changed.
+    /// Updates the session after a possible change to [`Session::has_push`].
     pub(crate) fn on_push_changed(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if session.can_sleep() != sleep_state(session).lock().is_recorded {
             self.records.update_record(router, session);
@@ -231,13 +231,13 @@ impl Hibernator {
         self.is_stopping.load(Ordering::Acquire)
     }
 
-    /// Looks for sessions that have lost their node.
+    /// Triggers a scan for orphaned sessions.
     pub(crate) fn on_nodes_changed(&self) {
         self.nodes_changed.notify_one();
     }
 }
 
-/// Restores the rooms of a session from another node. That node has sent it the kept messages.
+/// Restores the rooms of a session that came from another node, which has already replayed its buffered messages.
 pub(crate) fn restore_rooms(session: &Session, rooms: EnteredRooms) {
     let mut state = sleep_state(session).lock();
     state.rooms = rooms;

@@ -1,4 +1,4 @@
-//! The record of a session in the database: all that another node needs to adopt it.
+//! Session records, which persist everything another node needs to adopt a session.
 
 use std::{
     collections::VecDeque,
@@ -25,27 +25,29 @@ use super::{Ending, EnteredRooms, Stream, sleep_state};
 use crate::Devices;
 
 pub(super) const UNWRITTEN_MAX: usize = 1_000_000;
-/// Changes in one commit.
+/// Maximum number of changes per transaction.
 const COMMIT_CHANGES: usize = 100;
-/// Pause after each write, in which the changes of a session add up. A client enters all its rooms at once.
+/// Delay after each write, during which a session's changes are coalesced. Clients join all of their rooms in one
+/// burst.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time for which the progress names a message. Some rooms know the times of their history only to the
-/// second, and their clocks differ from ours.
+/// Time that a message's fingerprint stays in the wake progress. This allows for clock skew, and for rooms whose
+/// history timestamps have one-second resolution.
 const RECENT: Duration = Duration::from_secs(5);
 const RECENT_MAX: usize = 256;
-/// Time that a login or a sleeping session waits for the database.
+/// Maximum time a login or hibernating session waits for a database read.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "sleep_unwritten",
-    subject: "Changes of sessions with push that wait for the database",
+    subject: "Changes to push-enabled sessions awaiting a database write",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "The change is not stored. It is missing if the server fails before the next change of the session.",
+    excess: "The change is not stored, and is lost if the node fails before the session changes again.",
 };
 
-/// A record. Servers of two versions share the database: a change of its form needs a new variant.
+/// Versioned encoding of a record. Nodes running different releases share the database, so any format change needs a
+/// new variant.
 #[derive(Serialize, Deserialize)]
 enum Versioned {
     First(Record),
@@ -59,7 +61,8 @@ pub(super) struct Record {
     pub(super) rooms: EnteredRooms,
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub(super) written_at: Timestamp,
-    /// Whether its node has stopped in order. Otherwise stanzas may have been lost on their way there.
+    /// Whether this is the final record, written during a graceful shutdown. If not, stanzas in flight to the node may
+    /// have been lost.
     pub(super) is_last: bool,
     address: SocketAddr,
     is_encrypted: bool,
@@ -70,13 +73,13 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Encodes the record of a session; `None` if it has no resumable stream.
+    /// Encodes a session's record. Returns `None` if the session has no resumable stream.
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
         let stream = sleep_state(session).lock().stream.clone()?;
         let (client, is_last) = (&session.client, sleep_state(session).lock().ending == Ending::GoesOn);
         let entry = session.entry();
         let mut snapshot = session.snapshot();
-        // They are many, and only let strangers send requests.
+        // Omit the recipient list, which is large and serves only to admit IQs from strangers.
         snapshot.recipients.clear();
         let rooms = sleep_state(session).lock().rooms.clone();
         let record = Self {
@@ -96,7 +99,7 @@ impl Record {
         Some(frame::encode(&Versioned::First(record)).into())
     }
 
-    /// Decodes a record; `None` if a later version has written it.
+    /// Decodes a record. Returns `None` if it was written by a newer version.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok().map(|Versioned::First(record)| record)
     }
@@ -113,17 +116,18 @@ impl Record {
             device: self.device.clone(),
             bound_at: self.entry.bound_at,
             credentials_version: self.credentials_version,
-            // An adopted session ends with its push registration, which logging the device out deletes.
+            // Skip the revocation check: logging the device out deletes its push registration, which ends an adopted
+            // session anyway.
             revocations_version: i64::MAX,
             is_bind2: false,
         }
     }
 }
 
-/// The last room messages for which this node has woken devices.
+/// The most recent room messages for which this node has woken devices.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Their times, and their fingerprints. The newest is first.
+    /// Timestamps and fingerprints, newest first.
     recent: VecDeque<(Timestamp, u64)>,
     is_queued: bool,
 }
@@ -138,19 +142,19 @@ impl Progress {
     }
 }
 
-/// Work for the task that writes.
+/// A command for the writer task.
 pub(super) enum Write {
-    /// The record of a session, as the session is when its turn comes.
+    /// Save the session's state as of the time of the write.
     Save(Arc<Session>),
-    /// The last record of a session that has left this node, or any other change with the memory that it takes.
+    /// Apply a prepared change, such as a departed session's final record. The permit accounts for its memory.
     Change(
         SleepChange,
-        #[expect(dead_code, reason = "it is only dropped")] Option<Permit<()>>,
+        #[expect(dead_code, reason = "held only to be dropped")] Option<Permit<()>>,
     ),
-    /// The time of its turn, as the progress of this server.
+    /// Store the time of the write as this node's wake progress.
     Progress,
-    /// Dropped when everything before it is written.
-    Flush(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
+    /// A barrier. The sender is dropped once all earlier commands have been written.
+    Flush(#[expect(dead_code, reason = "held only to be dropped")] oneshot::Sender<()>),
 }
 
 fn identify(session: &Session) -> Option<SleepingSession> {
@@ -162,11 +166,11 @@ fn identify(session: &Session) -> Option<SleepingSession> {
     })
 }
 
-/// Writes and reads the database records of sessions that can hibernate.
+/// Reads and writes the records of sessions that can hibernate.
 pub struct Records {
     storage: Storage,
     directory: Arc<Directory>,
-    /// Key of this server in the registry. Without it, records belong to a server without a name.
+    /// This node's key in the cluster registry. If unset, records are stored under the empty key.
     server: OnceLock<String>,
     writes: Batcher<Write>,
     progress: Mutex<Progress>,
@@ -183,7 +187,7 @@ impl Records {
         }
     }
 
-    /// Writes the record of a session soon, after a change. Deletes it if the session cannot sleep any more.
+    /// Queues a write of the session's record, or its deletion if the session can no longer hibernate.
     pub(crate) fn update_record(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if !session.can_sleep() {
             return self.delete_record(router, session);
@@ -203,8 +207,8 @@ impl Records {
         }
     }
 
-    /// Handles the end of a session on this node. Returns whether the session goes on, from its record. Then nobody must
-    /// learn of its end.
+    /// Saves or deletes the record of a session that is ending on this node. Returns `true` if the session lives on
+    /// through its record, in which case its end must not be announced.
     pub(crate) fn end_or_keep_record(&self, router: &Arc<Router>, session: &Session) -> bool {
         let ending = sleep_state(session).lock().ending;
         if ending == Ending::AdoptedElsewhere {
@@ -221,8 +225,8 @@ impl Records {
         goes_on
     }
 
-    /// Looks for the sleeping session of a stream that a client could not resume. The client has got `h` stanzas of it, so
-    /// its next session does not get these messages again.
+    /// Looks up the hibernating session for a stream that the client failed to resume. Messages covered by `h`, the
+    /// client's handled count, are acked so that its next session does not receive them again.
     pub(crate) async fn find_sleeping(
         &self,
         router: &Arc<Router>,
@@ -236,8 +240,9 @@ impl Records {
         let record = self.read_in_time(router, self.storage.sleeping().record(account.id, id));
         let record = record.await??;
         let Record { entry, stream, .. } = Record::decode(&record)?;
+
         let unacked = stream.lost.iter().flat_map(|lost| &lost.unacked);
-        // The numbers wrap around (XEP-0198 §4).
+        // Sequence numbers wrap around (XEP-0198 §4).
         let received = unacked.filter(|(number, _)| h.wrapping_sub(*number) < u32::MAX / 2);
         let received: Vec<LogId> = received.map(|(_, id)| LogId::from_raw(*id)).collect();
         if !received.is_empty() {
@@ -250,8 +255,8 @@ impl Records {
         })
     }
 
-    /// Reads what the last session of a device has left, which may have been just now. Returns `None` if the database does
-    /// not answer in time.
+    /// Flushes pending writes and then runs `read`, so that it sees the data from a session that has only just ended.
+    /// Returns `None` on an error or timeout.
     pub(super) async fn read_in_time<T>(
         &self,
         router: &Arc<Router>,
@@ -263,7 +268,7 @@ impl Records {
         });
         let result = read.await.ok().and_then(Result::ok);
         if result.is_none() {
-            tracing::warn!(target: "router", "could not read what a sleeping session has left in the database");
+            tracing::warn!(target: "router", "failed to read hibernated session data");
         }
         result
     }
@@ -272,8 +277,8 @@ impl Records {
         self.write(router, Write::Change(change, memory));
     }
 
-    /// Stores that devices were woken for the room messages up to now. If this server fails, their sessions ask the rooms
-    /// for the later ones. All messages and sessions share one write.
+    /// Records that devices have been woken for all room messages so far. If this node fails, its sessions request only
+    /// later messages from their rooms. Updates from all sessions are coalesced into one write.
     pub(super) fn note_progress(&self, router: &Arc<Router>, fingerprint: Option<u64>) {
         let mut progress = self.progress.lock();
         if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
@@ -286,7 +291,7 @@ impl Records {
         }
     }
 
-    /// Waits until the records and kept messages are written that wait now.
+    /// Waits until all currently queued records and buffered messages have been written.
     pub(crate) async fn flush_records(&self, router: &Arc<Router>) {
         let (done, written) = oneshot::channel();
         self.write(router, Write::Flush(done));
@@ -303,17 +308,18 @@ impl Records {
     async fn write_batches(&self, router: &Arc<Router>, batches: Batches<Write>) {
         for batch in batches {
             let has_work = batch.iter().any(|write| !matches!(write, Write::Flush(_)));
-            for writes in batch.chunks(COMMIT_CHANGES).filter(|_| has_work) {
-                self.commit(router, writes).await;
+            if !has_work {
+            continue;
+            }
+            for writes in batch.chunks(COMMIT_CHANGES) {
+            self.commit(router, writes).await;
             }
             drop(batch);
-            if has_work {
-                sleep(WRITE_INTERVAL).await;
-            }
+            sleep(WRITE_INTERVAL).await;
         }
     }
 
-    /// Writes changes in one commit. Tries again while the database does not answer.
+    /// Applies `writes` in one transaction, retrying for as long as the database is unavailable.
     async fn commit(&self, router: &Arc<Router>, writes: &[Write]) {
         loop {
             let (mut changes, mut saved) = (Vec::new(), Vec::new());
@@ -329,6 +335,7 @@ impl Records {
                     Write::Flush(_) => {}
                 }
             }
+
             let Err(error) = self.storage.sleeping().apply(self.server(), &changes).await else {
                 let cx = router.context();
                 for session in saved {
@@ -338,7 +345,7 @@ impl Records {
                 }
                 return;
             };
-            tracing::warn!(target: "router", %error, "could not store the sessions of devices with push");
+            tracing::warn!(target: "router", %error, "failed to store push-enabled sessions");
             if !matches!(error, StorageError::Unavailable(_)) {
                 return;
             }
@@ -346,17 +353,21 @@ impl Records {
         }
     }
 
-    /// The record of a session as it is now; `None` if the session has ended or moved meanwhile.
+    /// Builds the change that saves the session's current state. Returns `None` if the session has since ended or
+    /// moved.
     fn save_of(&self, router: &Router, session: &Arc<Session>) -> Option<SleepChange> {
         let is_recorded = {
             let mut state = sleep_state(session).lock();
             state.is_queued = false;
             state.is_recorded
         };
-        let here = self.directory.find(&session.jid).filter(|_| router.is_active());
-        here.filter(|here| is_recorded && Arc::ptr_eq(here, session) && !session.inbox.is_closed())?;
+        let current = self.directory.find(&session.jid)?;
+        if !router.is_active() || !is_recorded || !Arc::ptr_eq(&current, session) || session.inbox.is_closed() {
+        return None;
+        }
+
         let record = Record::encode(session)?;
-        // Each presence of the client causes a write.
+        // Every presence from the client causes a write, so charge it to the client's rate limit.
         session.add_cost(record.len());
         Some(SleepChange::Save(identify(session)?, record))
     }
@@ -365,7 +376,7 @@ impl Records {
         self.server.get().map_or("", String::as_str)
     }
 
-    /// Sets the key that this server has in the registry, before it serves clients. Its records get that key.
+    /// Sets this node's registry key, under which its records are stored. Must be called before serving clients.
     pub fn set_server_key(&self, key: &str) {
         self.server.get_or_init(|| key.to_owned());
     }
@@ -376,7 +387,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// A record of the first form, with a room and an unacknowledged message.
+    /// A record in the first format version, with one room and one unacked message.
     const FIRST: &[u8] = b"\0\x05b@h/p\x01\x02\x06\x01\0\x01\x01\x01\x0a\
         \x01\x0b<presence/>\x01\x05r@c/b\0\0\x01\x01f\
         \x01s\x3c\x01\x0c\x01\x07\x01\x08\x12\

@@ -1,7 +1,7 @@
-//! Strangers to whom a room has shown the full JID of a session. They may send it requests: see `router::iq`.
+//! Tracks the strangers who have seen a session's full JID in a room, and may therefore send it IQs (see `router::iq`).
 //!
-//! In a non-anonymous room, everybody sees the real JIDs of all others. So those whose JIDs a client gets there have
-//! got its own, too. That does not hold in other rooms, where a moderator sees without being seen.
+//! In a non-anonymous room, visibility is mutual: any occupant whose real JID the client receives has also received the
+//! client's. That is not true of other rooms, where a moderator can see JIDs without being seen.
 
 use std::mem;
 
@@ -10,15 +10,15 @@ use router::{Session, is_unusual_sender};
 
 use super::{EnteredRooms, rooms::RoomTracker, sleep_state};
 
-/// Maximum number of strangers that a session remembers for one room. The oldest are forgotten.
+/// Maximum number of strangers tracked per room. The oldest are evicted first.
 const ROOM_MAX: usize = 250;
-/// The same for all its rooms.
+/// Maximum number of strangers tracked across all of a session's rooms.
 const SESSION_MAX: usize = 1000;
-/// Longest JID that is remembered, in bytes.
+/// JIDs longer than this are not tracked.
 const JID_BYTES_MAX: usize = 200;
 
 impl RoomTracker {
-    /// Notes what a room says about real JIDs in a stanza for a session (XEP-0045 §7.2.3, §10.2.1).
+    /// Records the real JIDs and anonymity status that a room reports in `stanza` (XEP-0045 §7.2.3, §10.2.1).
     pub(crate) fn note_room_viewers(&self, session: &Session, stanza: &Stanza) {
         let Some(from) = &stanza.from else { return };
         let is_of_room = match stanza.kind {
@@ -27,12 +27,14 @@ impl RoomTracker {
             _ => false,
         };
         let x = is_of_room.then(|| stanza.find("x", ns::MUC_USER)).flatten();
-        // Most presence in a large room has neither a JID nor a status code, and need not be parsed for each occupant.
+        // Fast path: most presence in a large room has neither a JID nor a status code, so avoid parsing it for every
+        // occupant.
         let Some(x) = x.filter(|x| x.bytes().windows(4).any(|text| matches!(text, b"jid=" | b"ode="))) else {
             return;
         };
+
         let x = x.to_element();
-        let stranger = self.stranger_in(&x, session).filter(|_| !from.is_bare());
+        let stranger = if from.is_bare() { None } else { self.stranger_in(&x, session) };
         let rooms = &mut sleep_state(session).lock().rooms;
         if let Some(stranger) = stranger {
             rooms.add_stranger(from, stranger);
@@ -43,7 +45,7 @@ impl RoomTracker {
         }
     }
 
-    /// The user whose real JID a room shows, unless that user may send requests anyway.
+    /// Returns the real JID disclosed in `x`, unless that user is already allowed to send IQs.
     fn stranger_in(&self, x: &Element, session: &Session) -> Option<Jid> {
         let shown = x.find("item", ns::MUC_USER)?.get("jid");
         let user: Jid = shown.filter(|jid| jid.len() <= JID_BYTES_MAX)?.parse().ok()?;

@@ -1,7 +1,8 @@
-//! The rooms that a session is in (XEP-0045), here and at other servers.
+//! Tracks the local and remote rooms that a session has joined (XEP-0045).
 //!
-//! A client notices when it is out of a room, and enters again. A sleeping session does that in its place. It asks remote
-//! rooms now and then whether it is still an occupant (XEP-0410), because the news of its removal may have been lost.
+//! A connected client notices when it has been dropped from a room and rejoins. A hibernating session does this on the
+//! client's behalf. It also self-pings remote rooms periodically (XEP-0410), in case the notification of its removal
+//! was lost.
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
@@ -23,47 +24,48 @@ use tokio::time::Instant;
 use super::{backlog::is_of_no_use_later, kept::note_history, restore_rooms, sleep_state};
 use crate::Records;
 
-/// Maximum number of rooms. A session sends presence to no more addresses.
+/// Maximum number of rooms per session, matching the limit on directed presence recipients.
 const ROOMS_MAX: usize = 1000;
-/// Size up to which the presence for a room is remembered, in bytes. Of a larger one only the password stays.
+/// Maximum size of the presence retained for one room. For a larger presence, only the password is retained.
 const PRESENCE_BYTES_MAX: usize = 1024;
-/// Size up to which the presence for all rooms is remembered, in bytes.
+/// Maximum total size of the presence retained for all rooms.
 const ALL_PRESENCE_BYTES_MAX: usize = 128 << 10;
-/// Time between two pings to a remote room.
+/// Interval between self-pings to a remote room.
 const PING_INTERVAL: Duration = Duration::from_secs(30 * 60);
-/// Time before the second attempt to reach a room. It doubles with each attempt, up to [`PING_INTERVAL`].
+/// Initial backoff for retrying a room. Doubles with each attempt, up to [`PING_INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// ID of the pings. Their answers are not for the client.
+/// IQ ID for self-pings. Responses with this ID are not forwarded to the client.
 pub(super) const PING_ID: &str = "sleep-ping";
 
-/// The rooms of one session.
+/// The rooms that one session has joined or is joining.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct EnteredRooms(pub(super) Vec<EnteredRoom>);
 
-/// What a room's presence says about the session.
+/// A change in the session's occupancy, as reported by presence from the room.
 #[derive(Debug, PartialEq, Eq)]
 enum News {
     Entered,
-    /// It has created the room by entering.
+    /// The session created the room by joining it.
     Created,
-    /// For a technical reason, or because the service stops (XEP-0045 §15.6).
+    /// The session was removed due to a technical problem or a service shutdown (XEP-0045 §15.6).
     Dropped,
-    /// It has left, or was kicked or banned, or the room is destroyed.
+    /// The session left, was kicked or banned, or the room was destroyed.
     Left,
-    /// The room has refused its presence for good.
+    /// The room permanently rejected the session's presence.
     Refused,
 }
 
 impl News {
     fn of(presence: &Stanza) -> Option<Self> {
         if let Some(error) = StanzaError::of(presence) {
-            // With `conflict`, somebody has taken the nickname and may leave again.
+            // `conflict` is temporary, because the occupant holding the nickname may leave.
             let may_pass = error.kind == ErrorType::Wait
                 || is_unreachable(&error)
                 || matches!(error.condition, Condition::ServiceUnavailable | Condition::Conflict);
             return (!may_pass).then_some(Self::Refused);
         }
-        // Most presence is about others, and need not be parsed.
+
+        // Fast path: most presence is about other occupants, so look for status code 110 before parsing.
         let x = presence.find("x", ns::MUC_USER);
         let x = x.filter(|x| x.bytes().windows(3).any(|digits| digits == b"110"))?;
         let x = x.to_element();
@@ -86,13 +88,13 @@ fn is_unreachable(error: &StanzaError) -> bool {
 }
 
 impl EnteredRooms {
-    /// The room of this address, which may have any nickname.
+    /// Looks up a room by its JID, ignoring any nickname.
     pub(super) fn find(&mut self, address: &Jid) -> Option<&mut EnteredRoom> {
         let mut rooms = self.0.iter_mut();
         rooms.find(|room| room.occupant.bare_str() == address.bare_str())
     }
 
-    /// Whether the room of this address has confirmed that the session is in it.
+    /// Returns whether the room has confirmed that the session is an occupant.
     pub(super) fn is_occupant(&self, address: &Jid) -> bool {
         let mut rooms = self.0.iter();
         rooms.any(|room| room.occupant.bare_str() == address.bare_str() && room.standing == Standing::Occupant)
@@ -102,7 +104,7 @@ impl EnteredRooms {
         self.0.retain(|room| room.occupant.bare_str() != address.bare_str());
     }
 
-    /// Notes presence of the client.
+    /// Updates the room list for a presence sent by the client.
     fn note_sent(&mut self, presence: &Stanza) {
         match (presence.kind, &presence.to) {
             (Kind::Presence(PresenceType::Unavailable), None) => self.0 = Vec::new(),
@@ -115,7 +117,7 @@ impl EnteredRooms {
                 }
                 let remembered = self.0.iter().flat_map(|room| &room.presence);
                 let has_space = remembered.map(|child| child.bytes().len()).sum::<usize>() < ALL_PRESENCE_BYTES_MAX;
-                if let Some(room) = self.find(to).filter(|_| has_space) {
+                if has_space && let Some(room) = self.find(to) {
                     room.set_presence(presence);
                 }
             }
@@ -123,8 +125,8 @@ impl EnteredRooms {
         }
     }
 
-    /// Notes what a room has said about the session. Returns the occupant if the session has created a room that it only
-    /// wanted to return to.
+    /// Applies an event from a room. If a rejoin accidentally re-created the room, returns the occupant JID so that the
+    /// caller can leave it.
     fn note_news(&mut self, from: &Jid, news: &News, is_asleep: bool) -> Option<Jid> {
         let room = self.find(from)?;
         match (news, room.standing) {
@@ -142,8 +144,8 @@ impl EnteredRooms {
                 }
                 room.set_dropped();
             }
-            // An occupant may have asked for a nickname that it cannot have. And a departure before the entry is that of an
-            // earlier visit, or of the session that had this full JID before.
+            // A rejection for a current occupant may only concern a nickname change. A departure that arrives while
+            // joining refers to an earlier visit, or to a previous session with the same full JID.
             (News::Refused, Standing::Occupant)
             | (News::Left, Standing::Entering)
             | (News::Entered | News::Created, _) => {}
@@ -152,7 +154,7 @@ impl EnteredRooms {
         None
     }
 
-    /// Handles the answer to a ping (XEP-0410 §3.2).
+    /// Handles the response to a self-ping (XEP-0410 §3.2).
     pub(super) fn note_ping_answer(&mut self, answer: &Stanza) {
         let room = answer.from.as_ref().and_then(|from| self.find(from));
         let Some(room) = room.filter(|room| room.standing == Standing::Occupant) else {
@@ -174,7 +176,7 @@ impl EnteredRooms {
         }
     }
 
-    /// Begins to watch the rooms. The session has their messages up to this time.
+    /// Starts monitoring the rooms. The session is known to have all of their messages up to `complete_until`.
     pub(super) fn watch(&mut self, complete_until: Timestamp) {
         for room in &mut self.0 {
             (room.attempts, room.due) = (0, Some(Instant::now() + PING_INTERVAL));
@@ -185,9 +187,10 @@ impl EnteredRooms {
         }
     }
 
-    /// Notes that the session was on no node for a while. It enters its rooms again, to get what it has missed. After an
-    /// orderly stop a ping is enough for a remote room: that has removed the session if it had something for it. The rooms
-    /// of this server have had no messages before `local_since`.
+    /// Schedules rejoins to catch up after a period in which the session had no node.
+    ///
+    /// After a graceful shutdown, a ping is enough for a remote room, which would have removed the session had it tried
+    /// to deliver anything. Local rooms have no missed messages from before `local_since`.
     pub(super) fn note_absence(&mut self, was_orderly: bool, is_local: impl Fn(&Jid) -> bool, local_since: Timestamp) {
         for room in self.0.iter_mut().filter(|room| room.standing == Standing::Occupant) {
             room.due = Some(Instant::now());
@@ -200,17 +203,17 @@ impl EnteredRooms {
         }
     }
 
-    /// Time of the next ping or entry.
+    /// Returns when the next ping or rejoin is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.0.iter().filter_map(|room| room.due).min()
     }
 
-    /// Whether the session has to enter a room again.
+    /// Returns whether the session needs to rejoin any room.
     pub(super) fn has_dropped(&self) -> bool {
         self.0.iter().any(|room| room.standing == Standing::Dropped)
     }
 
-    /// Returns the pings and entries that are due, without their sender.
+    /// Returns the pings and joins that are due, and schedules their retries. The caller sets `from`.
     pub(super) fn take_due(&mut self, is_local: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
         let (now, mut stanzas) = (Instant::now(), Vec::new());
         for room in &mut self.0 {
@@ -230,7 +233,7 @@ impl EnteredRooms {
     }
 }
 
-/// Keeps a session in one room.
+/// Extension methods for keeping a session joined to a room.
 trait Rejoin {
     fn new(occupant: Jid) -> Self;
     fn set_presence(&mut self, presence: &Stanza);
@@ -284,7 +287,7 @@ impl Rejoin for EnteredRoom {
         ping.child(&Element::new("ping", ns::PING))
     }
 
-    /// Presence that enters the room again, and asks for the messages that the session has missed.
+    /// Builds a presence that rejoins the room and requests the history that the session missed.
     fn entry(&self) -> Stanza {
         let mut entry = Stanza::presence(PresenceType::Available).to(self.occupant.clone());
         let (first, others): (Vec<_>, Vec<_>) = self.presence.iter().partition(|child| child.is("x", ns::MUC));
@@ -296,7 +299,7 @@ impl Rejoin for EnteredRoom {
     }
 }
 
-/// Tracks the rooms that each session is in, and delivers the room messages that were kept for its device.
+/// Tracks each session's rooms and delivers the room messages that were buffered for its device.
 pub(crate) struct RoomTracker {
     pub(super) storage: Storage,
     cluster_state: Arc<ClusterState>,
@@ -314,12 +317,12 @@ impl RoomTracker {
         }
     }
 
-    /// Notes presence that a client sends, before it is sent.
+    /// Tracks a client's outbound presence. Called before the presence is routed.
     pub(crate) fn note_sent_presence(&self, session: &Session, presence: &Stanza) {
         sleep_state(session).lock().rooms.note_sent(presence);
     }
 
-    /// Forgets a room that a client has asked to enter, because its presence was refused.
+    /// Stops tracking a pending join whose presence was rejected.
     pub(crate) fn note_refused_presence(&self, session: &Session, presence: &Stanza) {
         let rooms = &mut sleep_state(session).lock().rooms;
         if let Some(to) = presence.to.as_ref().filter(|to| !rooms.is_occupant(to)) {
@@ -327,21 +330,20 @@ impl RoomTracker {
         }
     }
 
-    /// Notes presence for the full JID of a session. A room may tell it that it has entered or left. Returns whether its
-    /// client has entered.
+    /// Handles presence addressed to the session's full JID, which may report that it has joined or left a room.
+    /// Returns `true` if this completes a join requested by the client.
     pub(crate) fn note_room_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool {
         let (Some(from), Some(news)) = (&presence.from, News::of(presence)) else {
             return false;
         };
+
         let is_asleep = session.is_asleep();
         let mut state = sleep_state(session).lock();
         let describe = |room: &mut EnteredRoom| (room.occupant.clone(), room.standing);
         let before = state.rooms.find(from).map(describe);
         let created = state.rooms.note_news(from, &news, is_asleep);
-        if let Some(room) = state
-            .rooms
-            .find(from)
-            .filter(|_| matches!(news, News::Entered | News::Created))
+        if matches!(news, News::Entered | News::Created)
+        && let Some(room) = state.rooms.find(from)
         {
             room.occupant_id = occupant_id(presence);
         }
@@ -349,7 +351,8 @@ impl RoomTracker {
         let is_answer = (state.rooms.find(from)).is_some_and(|room| mem::take(&mut room.is_entry_open));
         let after = state.rooms.find(from).map(describe);
         drop(state);
-        // A room must not be able to cause one write after another.
+
+        // Persist selectively, so that a room cannot trigger an endless series of writes.
         let (has_entered, must_write) = match (&before, &after) {
             _ if before == after => (false, false),
             (_, None) | (None, _) => (false, true),
@@ -358,6 +361,7 @@ impl RoomTracker {
             (Some((_, Standing::Dropped)), _) => (false, is_answer),
             (_, Some((occupant, _))) => (false, session.has_directed(occupant)),
         };
+
         if let Some(occupant) = created {
             session.remove_directed(&occupant);
             let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
@@ -371,10 +375,10 @@ impl RoomTracker {
         has_entered
     }
 
-    /// Whether a session has a use for a stanza that is not stored.
+    /// Returns whether an unstored stanza is worth delivering to the session.
     pub(crate) fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
         self.note_room_viewers(session, stanza);
-        // The connection of a phone may be dead long before that is noticed.
+        // A phone's connection may be dead long before the server notices.
         let is_behind = session.has_push() && !session.inbox.is_nearly_empty(stanza.size());
         if is_behind && is_of_no_use_later(stanza) {
             return false;
@@ -382,25 +386,25 @@ impl RoomTracker {
         note_history(session, stanza)
     }
 
-    /// Restores the rooms of a session that has moved here.
+    /// Restores the rooms of a session that has moved to this node.
     pub(crate) fn adopt_rooms(&self, session: &Session, rooms: Vec<EnteredRoom>) {
         restore_rooms(session, EnteredRooms(rooms));
     }
 }
 
-/// Hash of the occupant ID in a stanza of a room. It is the same on all nodes.
+/// Hashes the occupant ID in a room's stanza, consistently across nodes.
 fn occupant_id(stanza: &Stanza) -> Option<NonZeroU64> {
     let id = stanza.find("occupant-id", ns::OCCUPANT_ID)?.attr("id")?;
     NonZeroU64::new(BuildHasherDefault::<DefaultHasher>::default().hash_one(id))
 }
 
-/// Whether the session is in the room of this address, or has asked to enter it.
+/// Returns whether the session has joined or is joining the given room.
 pub(crate) fn is_in_room_of(session: &Session, address: &Jid) -> bool {
     sleep_state(session).lock().rooms.find(address).is_some()
 }
 
-/// Whether the user has written a message of a room: under the session's nickname, or with another client under
-/// another one.
+/// Returns whether the session's user sent a room message, either under this session's nickname or under a different
+/// one from another client.
 pub(crate) fn is_author_of(session: &Session, message: &Stanza) -> bool {
     let Some(from) = &message.from else { return false };
     let mut state = sleep_state(session).lock();
@@ -430,7 +434,7 @@ mod tests {
         ))
     }
 
-    /// A session that has entered a remote room, and sleeps.
+    /// Returns the state of a hibernating session that has joined one remote room.
     fn entered() -> EnteredRooms {
         let mut rooms = EnteredRooms::default();
         let x = format!(
@@ -443,7 +447,7 @@ mod tests {
         rooms
     }
 
-    /// Waits for the next stanza. Returns it, and the time in seconds.
+    /// Waits until the next stanza is due, and returns it along with the elapsed seconds.
     async fn next(rooms: &mut EnteredRooms) -> (Stanza, u64) {
         let start = Instant::now();
         tokio::time::sleep_until(rooms.next_due().unwrap()).await;

@@ -1,4 +1,5 @@
-//! The task of a sleeping session. `c2s` drives it while the client can resume the stream; then it runs on its own.
+//! The task behind a hibernating session. `c2s` drives it while the stream is resumable, after which it runs on its
+//! own.
 
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
@@ -21,34 +22,34 @@ use super::{
 };
 use crate::{Devices, Hibernator};
 
-/// Time after an adoption at which contacts see the session again. By then all nodes have announced its loss.
+/// Delay before an adopted session rebroadcasts its presence, so that all nodes have finished announcing its loss.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
-/// Number of room messages that a session recognises in a history.
+/// Number of recent room messages remembered for deduplicating history.
 const RECENT_MAX: usize = 16;
 
-/// A sleeping session.
+/// Processes a hibernating session's inbox and timers on behalf of its client.
 pub(crate) struct Sleeper {
     router: Arc<Router>,
     session: Arc<Session>,
-    /// Whether `c2s` still keeps the stream.
+    /// Whether `c2s` still holds the stream's state.
     has_stream: bool,
-    /// `None` once the session has given up resumption.
+    /// `None` once the session has become unresumable.
     backlog: Option<Box<Backlog>>,
     keeper: Keeper,
-    /// Fingerprints of the last room messages, once the session has given up resumption.
+    /// Fingerprints of the latest room messages. Only tracked once the session is unresumable.
     recent: VecDeque<u64>,
-    /// Progress of the server that had the session before.
+    /// Wake progress of the node that previously owned the session.
     former: Option<Arc<WakeProgress>>,
-    /// End of the session while its device has push.
+    /// When the session expires if push stays enabled.
     end: Instant,
-    /// End of the session if its device loses push.
+    /// When the session expires if push is disabled.
     end_without_push: Instant,
-    /// Time at which an adopted session sends its presence.
+    /// When an adopted session rebroadcasts its presence.
     presence_due: Option<Instant>,
 }
 
 impl Hibernator {
-    /// Lets a session sleep that [can](Session::can_sleep), after [`Router::on_disconnected`].
+    /// Starts hibernating an [eligible](Session::can_sleep) session. Call this after [`Router::on_disconnected`].
     pub(crate) async fn fall_asleep(
         &self,
         router: &Arc<Router>,
@@ -60,6 +61,7 @@ impl Hibernator {
         sleeper.has_stream = true;
         sleeper.backlog = Backlog::after(&stream.unacked, &self.backlogs).map(Box::new);
         sleeper.end_without_push += stream.resume_time;
+
         let mut unacked = Vec::new();
         for (delivery, count) in stream.unacked.into_iter().zip(1..) {
             let id = delivery.log_id.or(sleeper.keeper.offer(delivery).await);
@@ -73,7 +75,7 @@ impl Hibernator {
         sleeper
     }
 
-    /// Records that a sleeping session drops a stanza, because its client cannot resume the stream.
+    /// Records in the delivery trace that a stanza was dropped because the session is unresumable.
     pub(crate) fn trace_let_go(&self, session: &Session, delivery: &Delivery) {
         let stanza = &delivery.stanza;
         let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat)
@@ -87,7 +89,7 @@ impl Hibernator {
 }
 
 impl Sleeper {
-    /// A session that has lost its connection at `since`, and has the messages of its rooms up to `complete_until`.
+    /// Creates the task for a session that disconnected at `since` and has all room messages up to `complete_until`.
     pub(super) fn new(
         router: &Arc<Router>,
         session: &Arc<Session>,
@@ -99,7 +101,8 @@ impl Sleeper {
         state.shown = Shown::after_kept();
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
         drop(state);
-        // A clock that is ahead must not end the session.
+
+        // Do not let a clock that has jumped ahead expire the session.
         let now = SystemClock.now().min(router.storage().clock().content_time());
         let passed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
         session.inbox.set_asleep(true);
@@ -118,11 +121,11 @@ impl Sleeper {
         }
     }
 
-    /// Returns to the rooms and the contacts, after the session was on no node for a while.
+    /// Schedules room rejoins and a presence broadcast after a period in which the session had no node.
     pub(super) fn note_absence(&mut self, was_orderly: bool, former: &Arc<WakeProgress>) {
         self.former = Some(former.clone());
         let router = &self.router;
-        // The rooms of a single server were away, too.
+        // On a standalone node, the local rooms were down for the same period.
         let is_alone = router.cluster_state().is_standalone();
         let local_since = if is_alone {
             Devices::of(router).hibernator.started_at
@@ -145,28 +148,30 @@ impl Sleeper {
             .update_record(&self.router, &self.session);
     }
 
-    /// Waits for something to happen, and handles it. Must not be cancelled.
+    /// Waits for the next event and handles it. Not cancel-safe.
     async fn next(&mut self) -> SleepEvent {
         let (must_leave, has_dropped, room_due) = {
             let state = sleep_state(&self.session).lock();
             (state.leave.is_some(), state.rooms.has_dropped(), state.rooms.next_due())
         };
-        // A client would not understand what a room sends to somebody who enters.
+        // Rejoining rules out resumption, because the client would not expect the stanzas that a room sends on join.
         if must_leave || self.has_stream && (has_dropped || self.backlog.is_none()) {
             return SleepEvent::Unresumable;
         }
+
         let end = match self.session.has_push() {
             true => self.end.max(self.end_without_push),
             false => self.end_without_push,
         };
         let due = [room_due, self.presence_due].into_iter().flatten().fold(end, Ord::min);
         let mut taken = VecDeque::new();
-        // A busy inbox must not put off what is due.
+        // Check the deadline first, so that a busy inbox cannot starve the timers.
         let event = match Instant::now() < due {
             true => (timeout_at(due, poll_fn(|cx| self.session.inbox.poll(cx, &mut taken))).await).ok(),
             false => None,
         };
-        // Most of the time the task waits, so the work is on the heap.
+
+        // Box the handlers to keep this future small, since the task is idle most of the time.
         match event {
             Some(InboxEvent::Stanzas) => Box::pin(self.take_all(taken)).await,
             Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
@@ -191,12 +196,13 @@ impl Sleeper {
             .unwrap_or_default()
     }
 
-    /// Goes on without resumption, until the session ends or leaves this node. `unacked` are the stanzas that the stream
-    /// has kept for its client.
+    /// Runs the session as unresumable until it ends or leaves this node. `unacked` holds the stanzas that the stream
+    /// had retained for its client.
     pub(super) async fn run(mut self, mut unacked: VecDeque<Delivery>) {
         unacked.append(&mut self.take_backlog());
         (self.has_stream, self.end_without_push) = (false, Instant::now());
         Box::pin(self.let_go(unacked)).await;
+
         let event = loop {
             match self.next().await {
                 SleepEvent::Handled => {}
@@ -206,6 +212,7 @@ impl Sleeper {
         if event == SleepEvent::Unresumable {
             self.outlast_node();
         }
+
         let (router, session) = (self.router.clone(), self.session.clone());
         drop(self);
         Box::pin(async move {
@@ -218,7 +225,7 @@ impl Sleeper {
         .await;
     }
 
-    /// Handles stanzas from the inbox.
+    /// Processes a batch of stanzas from the inbox.
     async fn take_all(&mut self, taken: VecDeque<Delivery>) {
         let has_rows = taken.iter().any(|delivery| delivery.log_id.is_some());
         let mut unwanted = VecDeque::new();
@@ -241,6 +248,7 @@ impl Sleeper {
                 unwanted.push_back(refused);
             }
         }
+
         if self.backlog.is_none() {
             self.let_go(unwanted).await;
         }
@@ -249,8 +257,8 @@ impl Sleeper {
         }
     }
 
-    /// Handles the answers to the session's own requests, and its pings that a room has passed on. Returns false for
-    /// other stanzas.
+    /// Handles responses to this task's own IQs, and self-pings that a room has forwarded. Returns `false` for any
+    /// other stanza.
     async fn handle_own(&mut self, stanza: &Stanza) -> bool {
         match (stanza.kind, stanza.id.as_deref()) {
             (Kind::Iq(IqType::Result | IqType::Error), Some(PING_ID)) => {
@@ -259,7 +267,7 @@ impl Sleeper {
             (Kind::Iq(IqType::Result | IqType::Error), Some(DISCO_ID)) => {
                 self.keeper.decide(stanza).await;
             }
-            // Other clients with the same nickname ping themselves, too, and would enter again without an answer.
+            // Other clients that share the nickname also self-ping, and would rejoin if they got no response.
             (Kind::Iq(IqType::Get), _) if stanza.has("ping", ns::PING) && self.is_from_room(stanza) => {
                 if let Some(answer) = stanza.bounce(&Condition::ServiceUnavailable.into()) {
                     self.router.route(answer).await;
@@ -275,7 +283,8 @@ impl Sleeper {
         from.is_some_and(|from| sleep_state(&self.session).lock().rooms.find(from).is_some())
     }
 
-    /// Returns false for a message of a room's history that the session has got just before it entered again.
+    /// Remembers a room message. Returns `false` if it is history that duplicates a message received just before
+    /// rejoining.
     fn note_recent(&mut self, stanza: &Stanza) -> bool {
         let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat) && self.backlog.is_none();
         let Some(message) = (is_of_room && must_see(stanza)).then(|| fingerprint(stanza)).flatten() else {
@@ -289,7 +298,7 @@ impl Sleeper {
         true
     }
 
-    /// Notes how far the session has the messages of a room. Wakes the device for those that it has missed.
+    /// Advances the session's position in a room's messages, and wakes the device for any that it had missed.
     fn note_room_message(&self, message: &Stanza) {
         let (Kind::Message(MessageType::Groupchat), Some(from)) = (message.kind, &message.from) else {
             return;
@@ -297,17 +306,18 @@ impl Sleeper {
         let (now, is_readable) = (SystemClock.now(), must_see(message));
         match sleep_state(&self.session).lock().rooms.find(from) {
             Some(room) if is_readable => room.complete_until = now,
-            // The configuration has changed (XEP-0045 §10.2.1).
+            // The room's configuration has changed (XEP-0045 §10.2.1), so check again whether it has an archive.
             Some(room) if from.is_bare() && message.has("x", ns::MUC_USER) => return room.has_archive = None,
             _ => return,
         }
-        // Without resumption, only the session itself can have asked for the history.
+
+        // Once the session is unresumable, any history must come from this task's own rejoin.
         if self.backlog.is_none() && message.has("delay", ns::DELAY) {
             Devices::of(&self.router)
                 .waker
                 .wake_session(&self.router, &self.session, message);
         }
-        // The rooms of a single server fail with it, so the session cannot miss their messages.
+        // A standalone node's rooms fail along with it, so the session cannot miss their messages.
         if !self.router.cluster_state().is_standalone() || !self.router.trust_policy().is_relay(from) {
             Devices::of(&self.router)
                 .records
@@ -315,7 +325,7 @@ impl Sleeper {
         }
     }
 
-    /// Drops stanzas that the client will not get. Their rows stay in the log, and requests get an error.
+    /// Drops stanzas that will never reach this stream. Stored messages stay in the log, and IQ requests are bounced.
     async fn let_go(&self, stanzas: VecDeque<Delivery>) {
         for delivery in &stanzas {
             Devices::of(&self.router)
@@ -331,8 +341,8 @@ impl Sleeper {
         self.router.redirect_all(&self.session, requests.collect()).await;
     }
 
-    /// Sends the messages for this session to the account's clients that get no copies (XEP-0280). They would get them at
-    /// the end of the session, which is days away.
+    /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Otherwise
+    /// they would not see them until the session expires, which could take days.
     async fn offer_rows(&self) {
         let (router, account) = (&self.router, &self.session.account);
         let sessions = router.directory().sessions(account.jid.as_str());
@@ -345,13 +355,14 @@ impl Sleeper {
         }
     }
 
-    /// Sends what is due to the rooms and the contacts.
+    /// Sends any room pings, rejoins and presence broadcasts that are due.
     async fn send_due(&mut self) {
         let (router, session) = (&self.router, &self.session);
         if !router.is_active() {
-            // The node is closed or joins again soon.
+            // The node will soon either shut down or rejoin the cluster.
             return tokio::time::sleep(PRESENCE_DELAY).await;
         }
+
         let is_local = |room: &Jid| router.trust_policy().is_relay(room);
         let due = sleep_state(session).lock().rooms.take_due(is_local);
         for stanza in due {
@@ -360,12 +371,13 @@ impl Sleeper {
             }
             router.route(stanza.from(session.jid.clone())).await;
         }
+
         if self.presence_due.take_if(|due| *due <= Instant::now()).is_some()
             && let Some(presence) = session.presence()
             && let Some(feature) = router.features().ports().handler_of(PresenceType::Available)
         {
             let cx = router.context_for(Some(session.account.jid.clone()));
-            // It was accepted before.
+            // This presence has already been accepted once, so the result can be ignored.
             let _ = feature.presence_sent(&cx, session, (*presence).clone()).await;
         }
     }
@@ -413,7 +425,7 @@ impl HibernatedSession for Sleeper {
 impl Drop for Sleeper {
     fn drop(&mut self) {
         base::metrics::SESSIONS_SLEEPING.decrement();
-        // Nothing can be written when the runtime has ended.
+        // Writes are impossible once the runtime has shut down.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.keeper.finish();
         }

@@ -1,16 +1,16 @@
-//! Decides for each device with a push registration (XEP-0357) whether a stanza wakes it. `notifications` then
-//! notifies the device's service.
+//! Decides whether a stanza wakes each device that has a push registration (XEP-0357). The `notifications` module then
+//! contacts the device's push service.
 //!
-//! The question is always the same: has this device got, and acknowledged in time, what its user must see? It is asked
-//! once for each stanza and device, in one of two places:
+//! A device is woken for a user-visible stanza (see [`must_see`]) unless it receives and acks that stanza in time. The
+//! `registrations` module maps sessions to devices.
 //!
-//! | the device | who decides | file |
-//! |---|---|---|
-//! | has no session that gets the stanza | the node that routes the stanza, at once | `unreached` |
-//! | has a session that gets it | the node of that session, from the moment at which the stanza enters the inbox | `unconfirmed` |
+//! Invariant: this is decided once per stanza and device, in one of two places:
 //!
-//! A stanza that is replayed from the log, sent again after a resumption or moved to another node passes neither place.
-//! So it wakes no device twice. [`must_see`] says what a user must see, and `registrations` which device a session is.
+//! - `unreached`: if the device has no session that receives the stanza, the routing node decides immediately.
+//! - `unconfirmed`: otherwise, the session's node decides, starting when the stanza enters the inbox.
+//!
+//! Stanzas that are replayed from the log, resent after resumption or moved to another node bypass both, so they never
+//! wake a device twice.
 
 mod unconfirmed;
 mod unreached;
@@ -31,7 +31,7 @@ use crate::sleep::is_author_of;
 
 pub(crate) use unconfirmed::Unconfirmed;
 
-/// Maximum length of a text, in characters. The services of phone vendors take 4 KiB.
+/// Maximum length of the message text in a notification. Mobile platforms limit the payload to 4 KiB.
 const TEXT_MAX_CHARS: usize = 500;
 
 /// Decides which devices a stanza wakes.
@@ -56,7 +56,8 @@ impl Waker {
         }
     }
 
-    /// The alert for a stanza of an account; `None` if the stanza wakes no device. `session` is the one that gets it.
+    /// Builds the alert for a stanza sent to `account`, or returns `None` if it should not wake any device. `session`
+    /// is the receiving session, if there is one.
     fn alert(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
         let Some(from) = stanza
             .from
@@ -65,7 +66,7 @@ impl Waker {
         else {
             return self.alert_of_other(account, session, stanza);
         };
-        // The user knows what the account's other clients have sent.
+        // Never alert users to their own messages. Of the stanzas from their account, only received carbons qualify.
         match carbons::copied(stanza) {
             Some((Carbon::Received, message)) if from.is_bare() => self.alert(account, session, &message),
             _ => None,
@@ -92,9 +93,9 @@ impl Waker {
         })
     }
 
-    /// Passes an alert to the features, for these registrations of the account. Every wake-up comes through here.
+    /// Passes an alert for `devices` to the push feature. Every wake-up goes through this function.
     fn wake(&self, router: &Arc<Router>, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
-        // The user may have blocked the sender while the stanza waited for its acknowledgement.
+        // The user may have blocked the sender while the stanza was awaiting its ack.
         let is_blocked = |from: &Jid| account.loaded().is_some_and(|profile| profile.blocked().matches(from));
         if devices.is_empty() || alert.from.as_ref().is_some_and(is_blocked) {
             return;
@@ -105,8 +106,8 @@ impl Waker {
         }
     }
 
-    /// Wakes the device of a session for a message of a room's history that it has missed. History wakes nobody
-    /// otherwise. Any other stanza has been decided on when it entered the inbox, and is ignored here.
+    /// Wakes a session's device for a missed message from a room's history, which would not normally trigger a wake-up.
+    /// Other stanzas are ignored, having been evaluated when they entered the inbox.
     pub fn wake_session(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) {
         if is_history(stanza)
             && let Some(alert) = self.alert(&session.account, Some(session), stanza)
@@ -115,8 +116,8 @@ impl Waker {
         }
     }
 
-    /// Wakes those devices of an account that do not get a stanza, if their user must see it. `is_left_out` says for the
-    /// resource of a device whether its session gets the stanza.
+    /// Wakes the account's devices for a user-visible stanza. `is_left_out` takes a device's resource and returns
+    /// `true` to skip it, typically because its session receives the stanza.
     pub fn wake_devices(
         &self,
         router: &Arc<Router>,

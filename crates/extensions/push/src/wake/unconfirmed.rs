@@ -1,7 +1,7 @@
-//! Stanzas that a session with push has got, and that its client has not acknowledged yet.
+//! Tracks stanzas that have been queued for a push-enabled session but not yet acked by its client.
 //!
-//! They are noted when they enter the inbox, not when they are written. So it does not matter where they wait: behind a
-//! socket that takes nothing, in the message log, or in no queue at all.
+//! Tracking starts when a stanza enters the inbox rather than when it is written. It therefore works the same whether
+//! the stanza is stuck behind a stalled socket, waiting in the message log, or not queued anywhere.
 
 use std::{
     collections::VecDeque,
@@ -17,34 +17,36 @@ use tokio::time::Instant;
 use super::{Alert, Waker};
 use crate::{Devices, sleep::unconfirmed};
 
-/// Time for a connected client to acknowledge a stanza. A phone that has suspended its app keeps the socket open.
+/// Time allowed for a connected client to ack a stanza. Needed because a phone may suspend the app yet keep its socket
+/// open.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of entries of a session. Further stanzas are counted with the last entry.
+/// Maximum number of entries per session. Further stanzas are merged into the last entry.
 const ENTRIES_MAX: usize = 64;
 
-/// The unconfirmed stanzas of one session. Takes no memory while there are none.
+/// One session's unacked stanzas. Allocates nothing while empty.
 #[derive(Debug, Default)]
 pub(crate) struct Unconfirmed(Mutex<Option<Box<State>>>);
 
 #[derive(Debug, Default)]
 struct State {
     entries: VecDeque<Entry>,
-    /// Whether the client has missed a deadline, and has acknowledged nothing since. Further stanzas do not wait.
+    /// Whether the client has missed a deadline and acked nothing since. If so, new stanzas wake the device
+    /// immediately.
     is_late: bool,
     has_timer: bool,
 }
 
 #[derive(Debug)]
 struct Entry {
-    /// [`Delivery::sent_id`] of the stanza.
+    /// The stanza's [`Delivery::sent_id`].
     id: LogId,
     deadline: Instant,
     alert: Alert,
 }
 
 impl Waker {
-    /// Puts a new stanza into the inbox of a session with `put`. If its user must see it, the device is woken unless the
-    /// client acknowledges it in time.
+    /// Queues a new stanza for `session` by calling `put`. If the stanza is user-visible, the device is woken unless
+    /// the client acks it in time.
     pub(crate) fn watch_queued(
         &self,
         router: &Arc<Router>,
@@ -53,7 +55,7 @@ impl Waker {
         put: &dyn Fn(Delivery) -> Result<(), Refused>,
     ) -> Result<(), Refused> {
         let has_push = session.has_push();
-        // A sleeping session decides itself whether it has missed a message of a history.
+        // Room history is left to the hibernation task, which knows whether the session missed it.
         if has_push && is_history(&delivery.stanza) {
             return put(delivery);
         }
@@ -69,7 +71,8 @@ impl Waker {
             }
             return put(delivery);
         };
-        // The entry comes first: the acknowledgement may arrive before `put` returns.
+
+        // Add the entry first, because the ack may arrive before `put` returns.
         let id = delivery.sent_id;
         unconfirmed(session).add(id, alert);
         put(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
@@ -81,8 +84,8 @@ impl Waker {
         Ok(())
     }
 
-    /// Wakes the device of a session for its unconfirmed stanzas, and from now on for each new one, until its client
-    /// acknowledges something here.
+    /// Wakes the session's device for its unacked stanzas, and for every new one until the client sends an ack to this
+    /// node.
     pub(crate) fn give_up_on_acks(&self, router: &Arc<Router>, session: &Session) {
         if session.has_push() {
             unconfirmed(session).0.lock().get_or_insert_default().is_late = true;
@@ -90,7 +93,7 @@ impl Waker {
         self.wake_unconfirmed(router, session);
     }
 
-    /// Wakes the device of a session for all of its unconfirmed stanzas.
+    /// Wakes the session's device for all of its unacked stanzas.
     pub(crate) fn wake_unconfirmed(&self, router: &Arc<Router>, session: &Session) {
         for entry in unconfirmed(session).change(|state| std::mem::take(&mut state.entries)) {
             self.wake(router, &session.account, &session.push_devices(), &entry.alert);
@@ -98,7 +101,7 @@ impl Waker {
     }
 }
 
-/// The timer of a session. It keeps no session in memory: one that ends wakes its device itself.
+/// Runs a session's ack timer. Weak references are enough, because a session that ends wakes its device itself.
 async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
     let next_deadline = || {
         let session = session.upgrade()?;
@@ -116,7 +119,7 @@ async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
 }
 
 impl Unconfirmed {
-    /// Records that the client has a new connection. It has its full time again.
+    /// Clears the overdue flag, giving a reconnected client the full ack timeout again.
     pub(crate) fn reconnect(&self) {
         self.change(|state| state.is_late = false);
     }
@@ -133,7 +136,7 @@ impl Unconfirmed {
             && let Some(last) = entries.pop_back()
         {
             let count = last.alert.count.saturating_add(entry.alert.count);
-            // The limits for strangers must not hit the message of a contact.
+            // Keep the contact's alert, so that the merged entry is not subject to the stranger rate limits.
             if entry.alert.trust.is_stranger() && !last.alert.trust.is_stranger() {
                 entry.alert = last.alert;
             }
@@ -150,12 +153,12 @@ impl Unconfirmed {
         self.0.lock().as_ref().is_some_and(|state| state.is_late)
     }
 
-    /// Returns true if the caller has to start the timer.
+    /// Marks the timer as running. Returns `true` if the caller must spawn it.
     fn start_timer(&self) -> bool {
         self.change(|state| !std::mem::replace(&mut state.has_timer, true))
     }
 
-    /// The deadline of the oldest stanza. If there is none, the timer ends.
+    /// Returns the oldest entry's deadline. On `None`, the timer task must exit.
     fn next_deadline(&self) -> Option<Instant> {
         self.change(|state| {
             state.has_timer = !state.entries.is_empty();
@@ -163,7 +166,7 @@ impl Unconfirmed {
         })
     }
 
-    /// Changes the state if there is one, and frees it if nothing is left.
+    /// Applies `change` to the state if it exists, then frees the state if it is idle.
     fn change<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.lock();
         let result = state.as_deref_mut().map(change).unwrap_or_default();

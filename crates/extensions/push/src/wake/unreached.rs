@@ -1,4 +1,5 @@
-//! Devices that do not get a message: they have no session, or their session is not among the recipients.
+//! Wakes devices that a message does not reach, either because they have no session or because their session is not a
+//! recipient.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use storage::{LogDirection, LogId, PushService};
 use super::{Alert, Waker};
 use crate::Devices;
 
-/// The devices that a message wakes, unless their sessions get it.
+/// Observes a message's delivery and wakes the devices whose sessions it did not reach.
 struct Unreached {
     devices: Vec<Arc<PushService>>,
     alert: Alert,
@@ -39,7 +40,7 @@ impl Waker {
         Verdict::Continue
     }
 
-    /// The account's devices that a message is meant for.
+    /// Returns an observer for the devices that the message should wake, or `None` if it does not qualify.
     fn devices_to_wake(
         &self,
         router: &Router,
@@ -48,15 +49,16 @@ impl Waker {
         to: &Jid,
     ) -> Option<Box<dyn DeliveryObserver>> {
         let mut devices = account.push_devices(|_| true);
-        // A message that is routed again has been decided on. One that is not stored cannot be fetched later. Those of
-        // rooms for absent members take another way: `absent_members`.
+        // A rerouted message has already been evaluated, and an unstored one could not be fetched after a wake-up. Room
+        // messages for absent members are handled by `absent_members`.
         if devices.is_empty() || flow.hops > 0 || !should_store(&flow.stanza) {
             return None;
         }
+
         let alert = self.alert(account, None, &flow.stanza)?;
         if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
-            // It is for one client, as a private message in a room is. Other sessions get their own, or need none. A
-            // device that logs in later finds it in the archive.
+            // The message targets a single client, as a private room message does. Other sessions either get their own
+            // copy or need none, so wake only offline devices that will find it in the archive.
             let is_archived = router
                 .message_log()
                 .is_archived(account, &flow.stanza, LogDirection::Received);
@@ -69,7 +71,7 @@ impl Waker {
         Some(Box::new(Unreached { devices, alert }))
     }
 
-    /// Wakes a device whose session has ended while another node sent it a stored message.
+    /// Wakes a device whose session ended while a stored message from another node was in flight.
     pub(crate) fn wake_ended(&self, router: &Arc<Router>, session: &Jid, message: &Stanza) {
         if let Some(account) = self.accounts.cached(session.bare_str()) {
             self.wake_devices(router, &account, message, |resource| {
@@ -78,8 +80,8 @@ impl Waker {
         }
     }
 
-    /// Wakes the devices of sessions that were lost with their node, for the messages that this node has sent there and
-    /// that the node has not answered for. Called before these rows are released.
+    /// Wakes the devices whose sessions were lost in a node failure, for any messages that this node forwarded and the
+    /// failed node never acked. Must be called before those rows are released.
     pub(crate) fn wake_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
         for entry in lost {
             let Some(account) = self.accounts.cached(entry.jid.bare_str()) else {
@@ -106,11 +108,11 @@ impl Waker {
                     .filter_map(|row| read_stored(account, row, self.storage.clock()));
                 messages.for_each(|message| self.wake_ended(router, session, &message));
             }
-            Err(error) => tracing::warn!(target: "push", %error, "could not read the messages of a lost session"),
+            Err(error) => tracing::warn!(target: "push", %error, "failed to read messages for lost session"),
         }
     }
 
-    /// Records why a stored message wakes no device.
+    /// Records in the delivery trace why a stored message did not trigger a notification.
     pub(crate) fn trace_no_push(&self, flow: &Flow<'_>, account: &Account) {
         if flow.observer.is_none() && flow.hops == 0 {
             let has_none = account.push_devices(|_| true).is_empty();

@@ -1,4 +1,4 @@
-//! Archives and copies of messages when the parties are connected to different servers.
+//! Archives and carbons when the parties are connected to different nodes.
 
 use protocol::ns;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
@@ -8,7 +8,7 @@ use crate::cluster::offline::romeo_and_juliet;
 const QUERY: &str = "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>";
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 
-/// Number of results that a client gets for its whole archive.
+/// Queries the client's whole archive and returns the number of results.
 async fn archived(client: &mut Client) -> usize {
     client.skips();
     client.sends(QUERY).await;
@@ -16,7 +16,7 @@ async fn archived(client: &mut Client) -> usize {
     all.filter(|stanza| stanza.has("result", ns::MAM)).count()
 }
 
-/// What a client has received: `m` is the message itself, `r` a copy of a received one, `s` a copy of a sent one.
+/// Drains the client's messages, summarizing each as `m` (original), `r` (received carbon) or `s` (sent carbon).
 fn received(client: &mut Client) -> String {
     let all = std::iter::from_fn(|| client.next_stanza());
     all.filter(|stanza| stanza.kind.name() == "message")
@@ -28,7 +28,7 @@ fn received(client: &mut Client) -> String {
         .collect()
 }
 
-/// A client of Juliet's that gets copies, at this node.
+/// Connects another client for Juliet to `node`, with carbons enabled.
 async fn other(cluster: &ClusterHarness, node: u64, resource: &str, priority: i8) -> Client {
     let full = format!("juliet@localhost/{resource}");
     let mut client = cluster.harness(node).client(&full).await;
@@ -68,7 +68,7 @@ async fn an_archive_is_not_read_while_a_node_may_have_more_messages() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(session.inbox.waiting(), 0, "there is no answer yet");
+        assert_eq!(session.inbox.waiting(), 0, "there should be no response yet");
         cluster.heal(3, 1);
     };
     tokio::join!(phone.sends(QUERY), healing);
@@ -123,7 +123,7 @@ async fn clients_at_all_nodes_get_a_copy_of_a_message_that_waits() {
     assert_eq!(others.each_mut().map(received), ["r", "r", "r"]);
     others[2].sends("<presence/>").await;
     cluster.settle().await;
-    assert_eq!(received(&mut others[2]), "", "the client has a copy");
+    assert_eq!(received(&mut others[2]), "", "the client already has the carbon");
 }
 
 #[tokio::test]
@@ -138,7 +138,7 @@ async fn a_message_and_its_copies_go_to_a_node_together() {
     assert_eq!(
         cluster.frames() - before,
         2,
-        "the other frame says that he has written to her"
+        "expected one frame for the message and one to record the correspondent"
     );
     cluster.settle().await;
     assert_eq!(received(&mut juliet), "m");

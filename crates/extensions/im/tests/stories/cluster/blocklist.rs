@@ -1,6 +1,6 @@
-//! The block list of the server holds on all nodes at once.
+//! Changes to the server's blocklist take effect on all nodes immediately.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::time::Duration;
 

@@ -40,7 +40,7 @@ async fn messages_arrive_in_the_order_in_which_they_were_sent() {
     }
     cluster.settle().await;
     for number in 0..100 {
-        let message = juliet.next_stanza().expect("none is lost");
+        let message = juliet.next_stanza().expect("no message should be lost");
         assert_eq!(message.id.as_deref(), Some(number.to_string().as_str()));
     }
     juliet.receives_nothing();
@@ -186,7 +186,7 @@ async fn anonymous_users_exchange_messages_with_any_node() {
         assert_eq!(
             romeo.handled(),
             if has_acknowledgements { 2 } else { 0 },
-            "guest at {there}"
+            "guest on node {there}"
         );
     }
 }

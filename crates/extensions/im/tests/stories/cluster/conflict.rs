@@ -1,4 +1,4 @@
-//! A full JID has one session in the whole cluster.
+//! Resource conflicts: a full JID has at most one session across the cluster.
 
 use std::{
     collections::VecDeque,
@@ -34,7 +34,7 @@ fn client_info() -> ClientInfo {
     }
 }
 
-/// Plays a session's connection: waits for the close request, then ends the session. Returns the reason.
+/// Simulates a session's connection by ending the session when it is told to close. Returns the stream error condition.
 async fn run_session(harness: Arc<Router>, session: Arc<Session>) -> StreamCondition {
     let mut arrived = VecDeque::new();
     loop {
@@ -76,7 +76,7 @@ async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
         .collect();
     let mut bound = Vec::new();
     for bind in binds {
-        bound.extend(bind.await.expect("no bind panics"));
+        bound.extend(bind.await.expect("bind task should not panic"));
     }
     let (mut winners, mut losers) = (Vec::new(), 0);
     for (harness, session, task) in bound {
@@ -87,7 +87,7 @@ async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
         {
             winners.push((harness, session, task));
         } else {
-            assert_eq!(task.await.expect("no session panics"), StreamCondition::Conflict);
+            assert_eq!(task.await.expect("session task should not panic"), StreamCondition::Conflict);
             losers += 1;
         }
     }
@@ -143,7 +143,7 @@ async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() 
         .await
         .expect("the policy displaces the other session");
     assert!(first.directory().is_empty());
-    assert_eq!(task.await.expect("no session panics"), StreamCondition::Conflict);
+    assert_eq!(task.await.expect("session task should not panic"), StreamCondition::Conflict);
     assert_eq!(
         first.session_table().remote_sessions(&account.jid)[0].generation,
         session.generation
@@ -213,7 +213,7 @@ async fn a_login_above_the_session_limit_replaces_a_session_without_a_connection
     for number in 0..10 {
         let full = jid(&format!("romeo@localhost/{number}"));
         let bound = first.bind(&account, full, client_info(), ConflictPolicy::Refuse).await;
-        let session = bound.expect("there is room");
+        let session = bound.expect("the session limit should not be reached yet");
         tokio::spawn(run_session(first.clone(), session.clone()));
         sessions.push(session);
     }
@@ -253,7 +253,7 @@ async fn a_login_above_the_session_limit_leaves_the_account_offline() {
         refused.map(|_| ()).map_err(|error| error.condition),
         Err(Condition::ResourceConstraint)
     );
-    assert!(!harness.directory().has("romeo@localhost"), "it has no session here");
+    assert!(!harness.directory().has("romeo@localhost"), "the account should have no session on this node");
 }
 
 #[tokio::test]
@@ -266,7 +266,7 @@ async fn a_client_that_comes_back_at_once_waits_until_its_old_session_is_withdra
     let account = harness.account("romeo@localhost").await;
     let bind = (harness.router).bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
     let mut bind = pin!(bind);
-    // Long enough for a refusal, which would need no timeout here.
+    // Long enough to catch a rejection, which would be immediate.
     let early = tokio::time::timeout(std::time::Duration::from_millis(200), &mut bind).await;
     assert!(early.is_err(), "the bind did not wait");
     cluster.delay_withdrawals(false);

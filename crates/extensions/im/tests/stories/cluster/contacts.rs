@@ -1,4 +1,4 @@
-//! Presence, rosters and block lists between nodes.
+//! Presence, rosters and blocklists across nodes.
 
 use protocol::{Element, IqType, Kind, ns};
 use testkit::{
@@ -127,11 +127,11 @@ async fn a_roster_change_on_one_node_is_pushed_on_the_others() {
     let profile = account
         .profile(cluster.harness(2).router.storage())
         .await
-        .expect("the database answers");
+        .expect("database call should succeed");
     assert!(profile.contacts().get("nurse@localhost").is_some());
 }
 
-/// Payloads with this name and namespace of the pushes that a client has received.
+/// Drains the client's stanzas and returns the push payloads that match `name` and `ns`.
 fn pushes(client: &mut Client, name: &str, ns: &str) -> Vec<Element> {
     std::iter::from_fn(|| client.next_stanza())
         .filter(|stanza| stanza.kind == Kind::Iq(IqType::Set))
@@ -148,7 +148,7 @@ async fn roster_changes_on_two_nodes_are_pushed_in_the_order_of_their_versions()
     let set = |contact: &str| {
         format!("<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='{contact}'/></query></iq>")
     };
-    // Each change is made before the other node knows the one before.
+    // Each node makes its change before hearing about the previous one.
     desk.sends(&set("nurse@localhost")).await;
     phone.sends(&set("friar@localhost")).await;
     desk.sends(&set("paris@localhost")).await;
@@ -183,7 +183,7 @@ async fn a_late_push_does_not_block_an_address_again() {
     let change = |name: &str| {
         format!("<iq type='set' id='b'><{name} xmlns='urn:xmpp:blocking'><item jid='paris@localhost'/></{name}></iq>")
     };
-    // The phone's node does not know yet that he is blocked.
+    // The phone unblocks Paris before its node has heard about the block.
     desk.sends(&change("block")).await;
     phone.sends(&change("unblock")).await;
     cluster.settle().await;
@@ -214,7 +214,7 @@ async fn concurrent_changes_on_two_nodes_are_both_kept() {
             .account
             .profile(storage)
             .await
-            .expect("the database answers");
+            .expect("database call should succeed");
         for contact in ["nurse@localhost", "friar@localhost"] {
             assert!(profile.contacts().get(contact).is_some(), "{contact} at node {node}");
         }
@@ -288,13 +288,13 @@ async fn a_roster_change_by_an_administrator_is_pushed_on_other_nodes() {
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
     let router = &cluster.harness(1).router;
     let account = router.accounts().find(&jid(ROMEO)).await;
-    let account = account.expect("the database answers").expect("he has an account");
+    let account = account.expect("database call should succeed").expect("account should exist");
     let change = |item: Element| Element::new("query", ns::ROSTER).child(item);
     let nurse = Element::new("item", ns::ROSTER).attr("jid", "nurse@example.net");
     let answer = router
         .request_as_owner(&account, change(nurse.clone().attr("name", "Nurse")))
         .await;
-    assert_eq!(answer.expect("it is allowed"), None);
+    assert_eq!(answer.expect("roster set should succeed"), None);
     cluster.settle().await;
     let push = |item: &str| {
         format!(
@@ -312,7 +312,7 @@ async fn a_roster_change_by_an_administrator_is_pushed_on_other_nodes() {
     router
         .request_as_owner(&account, change(removed))
         .await
-        .expect("it is there");
+        .expect("contact should exist");
     cluster.settle().await;
     romeo.receives(&push("<item jid='nurse@example.net' subscription='remove'/>"));
     romeo.receives_nothing();

@@ -1,14 +1,14 @@
-//! Interleaved operations: one operation is suspended at each of its await points in turn, another one runs, and then
-//! the first continues.
+//! Race tests. Each suspends one operation at every await point in turn, runs a second operation, and then resumes the
+//! first.
 
 use std::{future::Future, future::poll_fn, pin::pin, task::Poll};
 
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-/// Upper limit for the await points of any operation here.
+/// Upper bound on the number of await points in any operation under test.
 const AWAIT_POINTS: usize = 16;
 
-/// Runs `work` up to its await point number `wait`, then runs `other`, then finishes `work`.
+/// Runs `work` up to the given await point, runs `other` to completion, then finishes `work`.
 async fn run_interleaved<T>(
     cluster: &ClusterHarness,
     wait: usize,
@@ -22,11 +22,11 @@ async fn run_interleaved<T>(
             other.await;
             return end;
         }
-        // The database threads work in order: when these calls return, the earlier ones have finished.
+        // Database calls run in order, so once these return, all earlier calls have finished.
         for node in 1..=3 {
             let storage = cluster.harness(node).router.storage();
-            storage.log().flush().await.expect("the database answers");
-            storage.check().await.expect("the database answers");
+            storage.log().flush().await.expect("database call should succeed");
+            storage.check().await.expect("database call should succeed");
         }
     }
     other.await;
@@ -74,7 +74,7 @@ async fn only_one_of_two_clients_logging_in_gets_the_stored_messages() {
             assert_eq!(
                 count_messages(&mut one) + count_messages(&mut other),
                 1,
-                "stopped at wait {wait} of node {stopped_node}"
+                "suspended at await point {wait} on node {stopped_node}"
             );
         }
     }
@@ -96,7 +96,7 @@ async fn a_message_acknowledged_while_another_client_logs_in_is_not_sent_to_it()
         };
         run_interleaved(&cluster, wait, other.sends("<presence/>"), acknowledging).await;
         cluster.settle().await;
-        assert_eq!(count_messages(&mut other), 0, "stopped at wait {wait}");
+        assert_eq!(count_messages(&mut other), 0, "suspended at await point {wait}");
     }
 }
 
@@ -116,10 +116,10 @@ async fn a_profile_that_changes_while_a_node_reads_it_is_read_again() {
             cluster.settle().await;
         };
         let _ = run_interleaved(&cluster, wait, reader.profile(storage), changing).await;
-        let profile = reader.profile(storage).await.expect("the database answers");
+        let profile = reader.profile(storage).await.expect("database call should succeed");
         assert!(
             profile.contacts().get("nurse@localhost").is_some(),
-            "stopped at wait {wait}"
+            "suspended at await point {wait}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes join and leave the cluster while users are online, and a node is fenced.
+//! Nodes that join, leave or are fenced while users are online.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ async fn an_undecided_publication_does_not_close_a_session() {
     );
 }
 
-/// When one of two nodes is lost, the other one founds a new cluster, which takes about a second.
+/// When one of two nodes is lost, the survivor bootstraps a new cluster, which takes about a second.
 #[tokio::test]
 async fn a_login_waits_for_the_next_cluster() {
     let cluster = ClusterHarness::open(2).await;

@@ -1,4 +1,4 @@
-//! A message that a client has received is not sent again, even if a slow node writes it to the log only later.
+//! A delivered message is never redelivered, even if a slow node writes it to the log after the client has received it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,7 +30,7 @@ async fn acknowledged_messages_leave_the_log_before_the_node_rejoins() {
     cluster.leave_undecided(2, u32::MAX);
     tokio::select! {
         biased;
-        () = cluster.join(2) => panic!("its sessions are not published yet"),
+        () = cluster.join(2) => panic!("the join should not complete before the sessions are published"),
         rows = unacknowledged(&cluster) => assert!(rows.is_empty()),
     }
 }
@@ -66,7 +66,7 @@ async fn acknowledged_messages_are_not_sent_again_however_late_they_are_written(
             .forwarder()
             .notify_waiting(&juliet.session.account);
         cluster.settle().await;
-        // Written once more, later still.
+        // Simulate an even later write.
         write(&cluster, late).await;
         cluster
             .harness(1)
@@ -113,7 +113,7 @@ async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats
     acknowledge_unnoticed(&cluster, &mut juliet).await;
     write(&cluster, late).await;
 
-    // Node 1 answers requests again, but the acknowledgement is still queued.
+    // Node 1 is reachable again, but the ack is still queued.
     cluster.heal(2, 1);
     cluster
         .harness(2)
@@ -156,21 +156,21 @@ async fn messages_acknowledged_after_a_move_and_a_lost_connection_are_not_sent_a
     }
 }
 
-/// The client loses its connection, and resumes its stream after the other nodes have released its rows.
+/// Disconnects the client, then resumes its stream once the other nodes have released its rows.
 async fn reconnect(cluster: &ClusterHarness, node: u64, client: &Client) {
     cluster.harness(node).router.on_disconnected(&client.session);
     cluster.settle().await;
     client.session.set_connected();
 }
 
-/// Juliet at node 2 has acknowledged a message. Node 1 wrote it late and does not get the acknowledgement.
+/// Sets up a message that Juliet has acked on node 2. Node 1 misses the ack and writes the message afterward.
 async fn acknowledged_and_written_late() -> (ClusterHarness, Client) {
     let (cluster, juliet, late) = acknowledged_but_not_written().await;
     write(&cluster, late).await;
     (cluster, juliet)
 }
 
-/// Node 1 writes the message to the log.
+/// Appends `late` to the log from node 1.
 async fn write(cluster: &ClusterHarness, late: Vec<StoredMessage>) {
     for row in late {
         cluster
@@ -185,14 +185,14 @@ async fn write(cluster: &ClusterHarness, late: Vec<StoredMessage>) {
     }
 }
 
-/// Like [`acknowledged_and_written_late`], before node 1 has written the message.
+/// Like [`acknowledged_and_written_late`], but stops before node 1 writes the message.
 async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut juliet, late) = received_but_not_written().await;
     acknowledge_unnoticed(&cluster, &mut juliet).await;
     (cluster, juliet, late)
 }
 
-/// Like [`acknowledged_but_not_written`], before Juliet has acknowledged the message.
+/// Like [`acknowledged_but_not_written`], but stops before Juliet acks the message.
 async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     // An archived message would stay in the log.
@@ -205,7 +205,7 @@ async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessag
     (cluster, juliet, late)
 }
 
-/// Juliet acknowledges the message; node 1 does not get the acknowledgement.
+/// Makes Juliet ack the message while node 1 is unreachable.
 async fn acknowledge_unnoticed(cluster: &ClusterHarness, juliet: &mut Client) {
     cluster.cut(2, 1);
     juliet.acknowledges();
@@ -213,7 +213,7 @@ async fn acknowledge_unnoticed(cluster: &ClusterHarness, juliet: &mut Client) {
     assert!(unacknowledged(cluster).await.is_empty());
 }
 
-/// Messages in the log that Juliet has not acknowledged.
+/// Returns the messages in the log that Juliet has not acked.
 async fn unacknowledged(cluster: &ClusterHarness) -> Vec<StoredMessage> {
     let harness = cluster.harness(2);
     let account = harness.account("juliet@localhost").await;

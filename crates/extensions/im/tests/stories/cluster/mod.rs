@@ -1,4 +1,4 @@
-//! Features in a cluster: presence, messages and rosters between nodes, without duplicates.
+//! Cluster tests: presence, messages and roster changes travel between nodes without duplicates.
 
 mod archive;
 mod blocklist;

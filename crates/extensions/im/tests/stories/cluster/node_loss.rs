@@ -1,4 +1,4 @@
-//! A node dies: its users become unavailable, and undelivered messages reach other clients.
+//! When a node fails, its users become unavailable and their undelivered messages go to other clients.
 
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
@@ -62,7 +62,7 @@ async fn messages_unacknowledged_on_a_dead_node_go_to_another_client() {
     let seen: Vec<_> = std::iter::from_fn(|| other.next_stanza())
         .filter(|stanza| stanza.id.is_some())
         .collect();
-    assert!(seen.is_empty(), "the other client has it unacknowledged: {seen:?}");
+    assert!(seen.is_empty(), "the first client should still hold the message: {seen:?}");
     cluster.kill(2).await;
     cluster.settle().await;
     let ids: Vec<_> = std::iter::from_fn(|| other.next_stanza())
@@ -134,7 +134,7 @@ async fn overtaken_unavailable_presence_arrives_once_when_its_node_dies() {
     for (has_ended, is_delivered) in [(false, false), (true, false), (false, true), (true, true)] {
         let (cluster, mut juliet, mut romeo) = contacts_on_two_nodes().await;
 
-        // The directory changes at once, while frames stay queued until the cluster settles.
+        // The directory is updated immediately, while frames stay queued until the cluster settles.
         if has_ended {
             romeo.leaves().await;
         } else {
@@ -168,7 +168,7 @@ async fn overtaken_unavailable_presence_does_not_hide_a_successor() {
     }
 }
 
-/// Juliet on node 1 and Romeo on node 2 of three nodes.
+/// Starts a three-node cluster with Juliet on node 1 and her contact Romeo on node 2.
 async fn contacts_on_two_nodes() -> (ClusterHarness, Client, Client) {
     let cluster = ClusterHarness::open(3).await;
     cluster

@@ -1,4 +1,4 @@
-//! Stored messages reach an account once, whichever node it logs in to.
+//! Offline messages are delivered exactly once, whichever node the user logs in to.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,13 +7,13 @@ use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 const HI: &str = "<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>";
 
-/// Romeo at node 1, with stream acknowledgements.
+/// Connects Romeo to node 1 with stream management acks enabled.
 pub(crate) async fn romeo(cluster: &ClusterHarness) -> Client {
     let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     romeo.with_acknowledgements()
 }
 
-/// Romeo at node 1 and Juliet at node 2, in a cluster of `nodes`. Initial presence has been read.
+/// Starts a cluster of the given size with Romeo on node 1 and Juliet on node 2, and consumes the initial presence.
 pub(crate) async fn romeo_and_juliet(nodes: u64) -> (ClusterHarness, Client, Client) {
     let cluster = ClusterHarness::open(nodes).await;
     let romeo = romeo(&cluster).await;
@@ -54,7 +54,7 @@ async fn stored_messages_go_to_one_of_two_clients_that_log_in_together() {
 async fn a_message_in_flight_to_another_node_is_not_sent_again() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     romeo.sends(HI).await;
-    // The message is first in transit, then received, then acknowledged. Another client never gets it.
+    // A second client must not get the message while it is in transit, once it is received, or after it is acked.
     for step in 0..3 {
         let mut other = cluster.harness(3).client("juliet@localhost/chamber").await;
         other.sends("<presence/>").await;
@@ -148,7 +148,7 @@ async fn stored_messages_stay_in_order_when_a_node_misses_a_deadline() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = romeo(&cluster).await;
     cluster.harness(1).account("juliet@localhost").await;
-    // More than one request asks for.
+    // More messages than fit in a single request.
     let numbers: Vec<u32> = (1..=120).collect();
     for number in &numbers {
         romeo.sends(&numbered(*number)).await;
@@ -173,10 +173,10 @@ pub(crate) fn numbered(number: u32) -> String {
     format!("<message type='chat' id='{number}' to='juliet@localhost/balcony'><body>{number}</body></message>")
 }
 
-/// More than the limit of an inbox, which is 4,096 stanzas.
+/// Exceeds the inbox capacity of 4,096 stanzas.
 const MANY: u32 = 5_000;
 
-/// Lets node 1, where Romeo is, store any number of messages.
+/// Disables the offline quota on node 1, where Romeo is connected.
 pub(crate) fn remove_quota(cluster: &ClusterHarness) {
     let harness = cluster.harness(1);
     let mut settings = Settings::clone(&harness.settings.load());
@@ -184,7 +184,7 @@ pub(crate) fn remove_quota(cluster: &ClusterHarness) {
     harness.settings.store(settings.into());
 }
 
-/// Lets node 1 delete messages that a client has acknowledged.
+/// Disables archiving on node 1, so that messages are deleted once they are acked.
 pub(crate) fn without_archive(cluster: &ClusterHarness) {
     let harness = cluster.harness(1);
     let mut settings = Settings::clone(&harness.settings.load());
@@ -192,10 +192,10 @@ pub(crate) fn without_archive(cluster: &ClusterHarness) {
     harness.settings.store(settings.into());
 }
 
-/// Juliet at node 2, who has not read the many messages that Romeo sent at node 1.
+/// Returns Juliet's client on node 2, with a backlog of `MANY` unread messages from Romeo on node 1.
 async fn slow_reader(cluster: &ClusterHarness) -> Client {
     remove_quota(cluster);
-    // Messages of a stranger would overflow earlier.
+    // Messages from a stranger would overflow the inbox sooner.
     let harness = cluster.harness(1);
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut romeo = romeo(cluster).await;
@@ -262,7 +262,8 @@ async fn a_missing_row_closes_the_stream_only_once_its_node_confirms_the_loss() 
     log.flush().await.unwrap();
     // Node 2 cannot tell whether the row is deleted or not written yet.
     cluster.cut(2, 1);
-    // The overflow begins at seven eighths of the inbox, and is read 100 rows at a time. The last read lacks a row.
+    // Overflow starts at seven eighths of the inbox capacity and is read back 100 rows at a time. The final read is one
+    // row short.
     let mut received = 0;
     while received < 3_584 + 1_400 {
         received += ids(&mut juliet).len();
@@ -304,7 +305,7 @@ async fn a_client_that_keeps_up_uses_no_quota() {
     harness.settings.store(settings.into());
     harness.account("juliet@localhost").await;
     let mut romeo = romeo(&cluster).await;
-    // Since this one, node 1 has to count the messages for Juliet.
+    // This offline message forces node 1 to start tracking Juliet's quota.
     romeo.sends(HI).await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     for number in 0..5 * QUOTA {
@@ -314,7 +315,7 @@ async fn a_client_that_keeps_up_uses_no_quota() {
         juliet.acknowledges();
         cluster.settle().await;
     }
-    assert!(ids(&mut romeo).is_empty(), "no message is returned");
+    assert!(ids(&mut romeo).is_empty(), "no message should bounce");
 }
 
 #[tokio::test]

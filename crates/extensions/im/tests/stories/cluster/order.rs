@@ -1,4 +1,4 @@
-//! RFC 6120 §10.1: messages arrive in order, although their sender, the log and the recipient are at different nodes.
+//! RFC 6120 §10.1: messages arrive in order even when the sender, the log and the recipient are on different nodes.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 use crate::cluster::offline::{ids, numbered, remove_quota, romeo, romeo_and_juliet};
 
-/// Message for whichever client of Juliet's takes messages.
+/// Builds a numbered message to Juliet's bare JID.
 fn to_juliet(number: usize) -> String {
     format!("<message type='chat' id='{number}' to='juliet@localhost'><body>{number}</body></message>")
 }
@@ -15,7 +15,7 @@ fn numbers(last: usize) -> Vec<String> {
     (1..=last).map(|number| number.to_string()).collect()
 }
 
-/// Delivers everything until the client has received this many messages.
+/// Runs the cluster until the client has received `count` messages, and returns their IDs.
 async fn receives(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
     let mut received = ids(client);
     while received.len() < count {
@@ -103,7 +103,8 @@ async fn a_client_gets_at_once_what_waits_at_another_node_for_one_without_a_conn
     assert_eq!(ids(&mut tablet), [""; 0]);
 }
 
-/// The second node waits longer for the first one, which still forwards messages, than for the others.
+/// The intermediate node must wait longer for the original node, which is still forwarding messages, than for other
+/// peers.
 #[tokio::test]
 async fn a_client_that_moves_twice_gets_its_messages_in_order() {
     let cluster = ClusterHarness::open(3).await;

@@ -1,11 +1,11 @@
-//! People on other servers, whose connections lead to any node.
+//! Contacts on remote servers, whose s2s connections can terminate on any node.
 
 use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness, test_router::Client};
 
 const ROMEO: &str = "romeo@localhost/orchard";
 const ROSALINE: &str = "rosaline@elsewhere.example";
 
-/// Romeo is online on the second of three nodes, and Rosaline sees his presence.
+/// Starts a three-node cluster with Romeo online on node 2 and Rosaline subscribed to his presence.
 async fn seen_romeo() -> (ClusterHarness, [OtherServers; 3], Client) {
     let cluster = ClusterHarness::open(3).await;
     let others = [1, 2, 3].map(|node| OtherServers::of(&cluster.harness(node).router));

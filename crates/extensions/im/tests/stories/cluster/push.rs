@@ -1,6 +1,7 @@
-//! A message wakes a device once, on whichever node it arrives and the device's session is.
+//! A message wakes a device exactly once, regardless of which node receives it and which node owns the device's
+//! session.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use protocol::IqType;
 use testkit::{
@@ -15,14 +16,15 @@ const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid=
 
 struct Story {
     cluster: ClusterHarness,
-    /// What each node sends to other servers.
+    /// Captures each node's outbound s2s traffic.
     sent: Vec<OtherServers>,
     romeo: Client,
     desk: Client,
 }
 
 impl Story {
-    /// Romeo and Juliet's desktop are on node 1, which has her profile when her phone enables push on node 2.
+    /// Connects Romeo and Juliet's desktop to node 1, so that her profile is already cached there when her phone
+    /// enables push on node 2. Also returns the phone.
     async fn open() -> (Self, Client) {
         let cluster = ClusterHarness::open(3).await;
         let sent = cluster.harnesses().iter().map(|node| OtherServers::of(&node.router));
@@ -48,7 +50,7 @@ impl Story {
         self.romeo.sends(&message).await;
     }
 
-    /// Accepts notifications until all nodes are idle and there were `expected` ones. There must be no more.
+    /// Accepts push notifications until the cluster is idle, and asserts that there were exactly `expected`.
     async fn wakes(&self, expected: usize) {
         let (mut count, mut idle_rounds) = (0, 0);
         while count < expected || idle_rounds < 3 {
@@ -148,7 +150,7 @@ async fn a_remote_room_wakes_a_phone_although_a_session_ends_or_moves_meanwhile(
         let (mut story, phone) = Story::open().await;
         story.desk.sends(&join(&format!("{ROOM}/juliet"))).await;
         story.desk.sends(&ask_for_messages(ROOM, "juliet", true)).await;
-        // The session whose node decides on the phone.
+        // Pick the session whose node decides whether to wake the phone.
         let (client, node) = if is_phone_online {
             (phone, 2)
         } else {

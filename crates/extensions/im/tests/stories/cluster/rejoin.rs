@@ -1,4 +1,4 @@
-//! A node leaves the cluster and rejoins with its sessions. Messages sent meanwhile arrive, in order.
+//! A node leaves the cluster and rejoins with its sessions intact. Messages sent in between arrive in order.
 
 #![allow(clippy::unwrap_used)]
 
@@ -31,7 +31,7 @@ async fn messages_stored_during_an_absence_arrive_before_new_ones() {
     }
 }
 
-/// A client gets 200 stored messages at a time.
+/// Stored messages are replayed in pages of 200.
 #[tokio::test]
 async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
     for stored in [199, 200, 201, 400] {
@@ -40,7 +40,7 @@ async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
         for number in 1..=stored {
             romeo.sends(&numbered(number)).await;
         }
-        // Node 2 reads the log only after the new message has told it which row to wait for.
+        // Keep node 2 from reading the log until the new message has told it which row to wait for.
         cluster.leave_unanswered(1, u32::MAX);
         cluster.join(2).await;
         cluster.settle().await;
@@ -71,7 +71,7 @@ async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() 
     assert_eq!(
         ids(&mut juliet),
         [""; 0],
-        "it is unknown which node has the first message"
+        "nothing should arrive until the first message's owner is known"
     );
     cluster.expel(2).await;
     romeo.sends(&numbered(3)).await;
@@ -97,7 +97,7 @@ async fn an_unreadable_backlog_does_not_block_new_messages_for_ever() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(60)).await;
     tokio::time::resume();
-    // `settle` does not wait for the task that gives the backlog up.
+    // `settle` does not wait for the task that abandons the backlog.
     let arrived = async {
         loop {
             cluster.settle().await;
@@ -108,7 +108,7 @@ async fn an_unreadable_backlog_does_not_block_new_messages_for_ever() {
         }
     };
     let arrived = tokio::time::timeout(Duration::from_secs(5), arrived).await;
-    assert_eq!(arrived.expect("the message arrives after the minute"), ["2"]);
+    assert_eq!(arrived.expect("the message should arrive after the timeout"), ["2"]);
 }
 
 #[tokio::test]
@@ -132,7 +132,7 @@ async fn stored_messages_arrive_when_a_node_rejoins_with_its_sessions() {
 async fn messages_stored_while_a_node_rejoins_are_found_by_a_second_look() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     cluster.expel(2).await;
-    // Node 2 has looked for stored messages, but node 1 does not know yet that it has rejoined.
+    // Node 2 has already checked for stored messages, but node 1 does not yet know that it has rejoined.
     cluster.join(2).await;
     cluster.settle().await;
     let harness = &cluster.harness(1).router;

@@ -1,4 +1,4 @@
-//! Changes whose frames were dropped on the way to another node.
+//! A resync recovers changes whose notifications never reached a peer.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,10 +9,10 @@ use testkit::{refusals::refused, test_cluster::ClusterHarness};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
     let cx = cluster.harness(node).router.context();
-    cx.resync().run(&cx).await.expect("the database answers");
+    cx.resync().run(&cx).await.expect("database call should succeed");
 }
 
-/// Lets Juliet send an IQ at node 1, and drops the frames that it causes.
+/// Sends an IQ set from Juliet on node 1 and drops the resulting frames, so that node 2 misses the change.
 async fn set_unnoticed(cluster: &ClusterHarness, payload: &str) {
     cluster.cut(1, 2);
     let mut laptop = cluster.harness(1).client("juliet@localhost/laptop").await;
@@ -72,7 +72,7 @@ struct Recorder {
 #[async_trait]
 impl Holder for Recorder {
     async fn resync(&self, cx: &Context, stale: &Stale) -> Result<(), StorageError> {
-        let mut runs = self.runs.lock().expect("no holder panics");
+        let mut runs = self.runs.lock().expect("lock should not be poisoned");
         runs.push(stale.accounts(cx, Changed::Profile).len());
         if self.fails_once && runs.len() == 1 {
             return Err(StorageError::timed_out("the pool is busy"));
@@ -109,6 +109,6 @@ async fn full_resync_is_batched_and_repeats_only_failed_work() {
         resync(&cluster, 1).await;
     }
 
-    assert_eq!(*healthy.runs.lock().expect("no holder panics"), [260, 10]);
-    assert_eq!(*failing.runs.lock().expect("no holder panics"), [260, 260, 10]);
+    assert_eq!(*healthy.runs.lock().expect("lock should not be poisoned"), [260, 10]);
+    assert_eq!(*failing.runs.lock().expect("lock should not be poisoned"), [260, 260, 10]);
 }

@@ -1,4 +1,4 @@
-//! IQ requests of a server to clients at other nodes.
+//! Server-initiated IQ requests to clients on other nodes.
 
 use std::time::Duration;
 
@@ -30,5 +30,5 @@ async fn a_client_at_another_node_answers_the_server_that_asks() {
         cluster.settle().await;
     };
     let (answer, ()) = tokio::join!(request, client);
-    assert!(answer.expect("the client answers").has("a", "urn:x"));
+    assert!(answer.expect("the client should respond").has("a", "urn:x"));
 }

@@ -1,4 +1,4 @@
-//! Services that talk to the same service on other nodes.
+//! Messaging and RPC between instances of a service on different nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ impl base::rpc::Request for Question {
     type Response = String;
 }
 
-/// Notes what it hears of other nodes.
+/// A test service that logs every cluster event it receives.
 #[derive(Default)]
 struct Notes(Mutex<Vec<String>>);
 

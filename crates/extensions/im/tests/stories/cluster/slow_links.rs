@@ -1,4 +1,4 @@
-//! A node takes frames more slowly than another one sends them. Its link must not become full.
+//! Backpressure: a link must not overflow when the receiving node is slower than the sender.
 
 use testkit::test_cluster::ClusterHarness;
 
@@ -27,9 +27,9 @@ async fn many_acknowledgements_leave_room_for_a_carbon() {
     juliet.sends(TO_ROMEO).await;
     cluster.set_window(None);
     cluster.settle().await;
-    let carbon = phone.next_stanza().expect("the link had room for it");
+    let carbon = phone.next_stanza().expect("the link should have had capacity for the carbon");
     assert!(carbon.has("sent", protocol::ns::CARBONS), "{}", carbon.to_xml());
-    assert!(cluster.frames() > before + 200, "all acknowledgements were passed on");
+    assert!(cluster.frames() > before + 200, "all acks should be forwarded");
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn carbons_and_presence_slow_down_their_sender() {
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
     phone.sends(ENABLE_CARBONS).await;
-    // The first message also tells the other node of a new correspondent.
+    // The first message also notifies the other node of a new correspondent.
     juliet.sends(TO_ROMEO).await;
     for stanza in [TO_ROMEO, "<presence><show>away</show></presence>"] {
         cluster.settle().await;

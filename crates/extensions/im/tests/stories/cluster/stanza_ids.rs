@@ -1,11 +1,11 @@
-//! XEP-0359 across nodes: a message that comes twice, because a server died, is recognised by its id.
+//! XEP-0359 across nodes: a message redelivered after a node failure keeps its ID, so clients can deduplicate it.
 
 use storage::LogId;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 use crate::cluster::offline::{numbered, romeo_and_juliet};
 
-/// The id of the one message that she has.
+/// Reads up to the test message and returns its stanza ID.
 fn id_of_message(juliet: &mut Client) -> Option<LogId> {
     let message = std::iter::from_fn(|| juliet.next_stanza()).find(|stanza| stanza.id.as_deref() == Some("1"));
     assert!(message.is_some());

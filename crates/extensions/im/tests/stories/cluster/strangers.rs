@@ -1,6 +1,6 @@
-//! Strangers whose connections lead to any node: their counts, and the policy for their messages.
+//! Sender statistics and stranger policies when stanzas arrive on different nodes.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use antispam::{Antispam, Suspicion};
 use protocol::{Kind, MessageType};
@@ -47,7 +47,7 @@ async fn a_users_policy_holds_on_every_node_and_lets_answers_and_joined_rooms_th
     let (first, home) = (cluster.harness(1), cluster.harness(2));
     let mut juliet = home.online("juliet@localhost/x").await;
     cluster.settle().await;
-    // The first node has the account in memory before its policy changes.
+    // Make the first node cache the account before its policy changes.
     first.arrives(&chat("a@spam.example")).await;
     let policies = home.router.storage().stranger_policies();
     let set = policies.set_for_account(juliet.session.account.id, Some(StrangerPolicy::Hold));

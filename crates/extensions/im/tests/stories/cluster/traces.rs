@@ -1,4 +1,4 @@
-//! Any node finds the steps of a message on all nodes.
+//! Any node can assemble a message's delivery trace from the steps recorded across the cluster.
 
 use router::GapCause;
 use testkit::{

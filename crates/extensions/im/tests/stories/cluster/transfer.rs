@@ -32,7 +32,7 @@ async fn a_session_can_return_before_its_old_node_has_handled_the_move() {
     let away = cluster.resume_unsettled(&juliet, 2, 3).await;
 
     let late_frames = async {
-        // Longer than node 3 may wait for the database before it answers.
+        // Longer than node 3 may wait for the database before responding.
         tokio::time::sleep(Duration::from_millis(400)).await;
         cluster.settle().await;
     };

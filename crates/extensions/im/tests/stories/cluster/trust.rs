@@ -1,4 +1,4 @@
-//! Contacts and strangers whose stanzas arrive at another node than that of the session.
+//! Trust levels and quotas for stanzas that arrive on a node other than the recipient's.
 
 use protocol::{Condition, StanzaError};
 use router::{Trust, UNGUESSABLE_RESOURCE};
@@ -16,7 +16,7 @@ async fn all_nodes_know_at_once_to_whom_a_user_has_written() {
         &cluster.harness(2).router,
         cluster.harness(2).account("juliet@localhost").await,
     );
-    there.profile(router.storage()).await.expect("it loads");
+    there.profile(router.storage()).await.expect("profile should load");
     juliet
         .sends("<message to='rosaline@elsewhere.example'><body>hi</body></message>")
         .await;
@@ -63,8 +63,8 @@ async fn a_domain_gets_little_more_than_its_part_by_way_of_three_nodes() {
     for number in 0..180 {
         let message = format!("<message from='s{number}@junk.example' to='juliet@localhost'><body>hi</body></message>");
         cluster.harness(1 + number % 3).arrives(&message).await;
-        storage(1 + number % 3).log().flush().await.expect("it is written");
+        storage(1 + number % 3).log().flush().await.expect("flush should succeed");
     }
-    let usage = storage(1).log().usage(juliet.id.into()).await.expect("it is counted");
+    let usage = storage(1).log().usage(juliet.id.into()).await.expect("usage query should succeed");
     assert!((50..=50 + 3 * 10).contains(&usage.rows), "{usage:?}");
 }

@@ -1,4 +1,4 @@
-//! A busy room loses its owner.
+//! Failover of a busy room.
 
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ fn received(client: &mut Client) -> Vec<u32> {
         .collect()
 }
 
-/// Bob writes `seen` messages. Then the owner stores `unseen` ones, which reach no other node, and dies.
+/// Delivers `seen` messages normally, then kills the owner node after it has stored `unseen` more that reached no peer.
 async fn everybody_gets_each_message_once(seen: u32, unseen: u32) {
     let Coven {
         cluster,
@@ -47,7 +47,7 @@ async fn everybody_gets_each_message_once(seen: u32, unseen: u32) {
     }
     cluster.cut(1, 2);
     cluster.cut(1, 3);
-    // One sender cannot have that many on their way.
+    // Use two senders, because one cannot have this many messages in flight.
     send(&mut bob, 0..unseen / 2).await;
     cluster.settle().await;
     send(&mut carol, unseen / 2..unseen).await;
@@ -86,12 +86,12 @@ async fn an_owner_that_is_expelled_during_a_commit_leaves_the_messages_to_the_ne
         cluster.expel(1).await;
     };
     cluster.without_commits(expulsion).await;
-    router.storage().log().flush().await.expect("the database works");
+    router.storage().log().flush().await.expect("flush succeeds");
     cluster.settle().await;
     assert_eq!(
         alice.handled(),
         0,
-        "its node cannot know that the others get the message"
+        "an expelled node must not ack a message that its peers may not receive"
     );
     cluster.join_router(4, router).await;
     cluster.settle().await;

@@ -1,4 +1,4 @@
-//! Every node knows how full the rooms of the others are.
+//! Occupant counts can be queried from any node.
 
 use crate::cluster::support::{Coven, ROOM};
 

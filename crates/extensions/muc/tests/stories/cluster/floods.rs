@@ -1,4 +1,4 @@
-//! Floods that arrive at another node than the one that runs the room.
+//! Floods that arrive at a node other than the room's owner.
 
 use std::{iter, sync::Arc};
 
@@ -26,7 +26,7 @@ async fn a_ban_gets_through_while_three_domains_fill_the_queue_of_its_node() {
     alice.sends(&affiliate("admin", "bob@localhost")).await;
     cluster.settle().await;
     bob.skips();
-    // The room handles nothing of this node, so everything waits there.
+    // Cut the link to the owner so that all stanzas queue up on node 2.
     cluster.cut(2, 1);
     let mut floods = JoinSet::new();
     for domain in ["spam.example", "eggs.example", "spam.co.uk"] {
@@ -41,7 +41,7 @@ async fn a_ban_gets_through_while_three_domains_fill_the_queue_of_its_node() {
     for _ in 0..STANZAS {
         yield_now().await;
     }
-    assert!(floods.try_join_next().is_none(), "the floods wait");
+    assert!(floods.try_join_next().is_none(), "the floods should be blocked by backpressure");
     bob.sends(&affiliate("outcast", "spam.example")).await;
     floods.shutdown().await;
     cluster.heal(2, 1);

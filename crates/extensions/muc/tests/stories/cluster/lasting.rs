@@ -1,4 +1,4 @@
-//! Occupants of other servers, and sessions that sleep, stay in a room when their node ends.
+//! Remote occupants and hibernating sessions stay in a room when their node goes down.
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
@@ -21,7 +21,7 @@ use crate::cluster::support::{Coven, ROOM, enter, full, heard, lost, message};
 
 const REMY: &str = "remy@far.example/a";
 
-/// The other servers, as each node reaches them.
+/// One set of mock remote servers per node.
 struct Far(Vec<OtherServers>);
 
 impl Far {
@@ -30,14 +30,15 @@ impl Far {
         Self(nodes.map(|harness| OtherServers::of(&harness.router)).collect())
     }
 
-    /// Remy enters by way of a node. Returns when that is stored.
+    /// Joins Remy through `node` and waits until he is stored as an occupant.
     async fn enter(&self, cluster: &ClusterHarness, node: u64) {
         sends(cluster, node, &join(&format!("{ROOM}/remy"))).await;
         wait_for_rows(cluster, |rows| rows.contains(&REMY)).await;
         self.take();
     }
 
-    /// Stanzas from all nodes, in short: the nickname, and the body or the type with the status codes.
+    /// Drains the stanzas sent by all nodes, each summarized as a nickname followed by the body or by the type and
+    /// status codes.
     fn take(&self) -> Vec<String> {
         let stanzas = self.0.iter().flat_map(OtherServers::take);
         stanzas.map(|stanza| summary(&stanza)).collect()
@@ -58,7 +59,7 @@ fn summary(stanza: &Stanza) -> String {
     words.chain(codes).collect::<Vec<_>>().join(" ")
 }
 
-/// A stanza of Remy arrives at a node.
+/// Injects a stanza from Remy at `node`.
 async fn sends(cluster: &ClusterHarness, node: u64, stanza: &str) {
     let stanza = stanza.replacen(' ', &format!(" from='{REMY}' "), 1);
     cluster.harness(node).arrives(&stanza).await;
@@ -72,7 +73,7 @@ async fn stored_room(cluster: &ClusterHarness) -> (storage::Rooms, RoomNumber) {
     (rooms, room)
 }
 
-/// Waits until the JIDs of the stored occupants are as expected. Nobody else waits for these writes.
+/// Polls until the stored occupants' JIDs satisfy `is_expected`. The rows are written in the background.
 async fn wait_for_rows(cluster: &ClusterHarness, is_expected: impl Fn(&[&str]) -> bool) {
     let (rooms, room) = stored_room(cluster).await;
     let waiting = async {
@@ -87,7 +88,7 @@ async fn wait_for_rows(cluster: &ClusterHarness, is_expected: impl Fn(&[&str]) -
     timeout(Duration::from_secs(60), waiting).await.unwrap();
 }
 
-/// Alice alone in a temporary room on node 1. Node 2 stands for the same server after its next start.
+/// Starts a standalone node 1 with Alice in a temporary room. Node 2 plays the same server after a restart.
 async fn single_server() -> (ClusterHarness, Vec<Rooms>, Client) {
     let cluster = ClusterHarness::standalone(2).await;
     let rooms = cluster.serve_rooms(Settings::default()).await;
@@ -103,7 +104,7 @@ async fn restart(cluster: &ClusterHarness) {
     cluster.join(2).await;
 }
 
-/// The session of a client gets a record, as one with push does.
+/// Marks a client's session as stored in the database, as enabling push does.
 async fn record(cluster: &ClusterHarness, rooms: &Rooms, node: u64, client: &Client) {
     let cx = cluster.harness(node).router.context();
     RoomAccounts::new(rooms).session_recorded(&cx, &client.session).await;
@@ -146,7 +147,7 @@ async fn a_remote_occupant_gets_what_was_written_while_his_node_was_dying() {
 
 #[tokio::test]
 async fn a_node_that_stops_leaves_its_remote_occupants_to_another_one() {
-    // The node that owns the room, and another one.
+    // Covers both the owner node and a non-owner.
     for (node, index) in [(1, 0), (3, 2)] {
         let Coven {
             cluster,
@@ -198,7 +199,7 @@ async fn the_last_node_tells_remote_occupants_that_the_service_stops() {
 #[tokio::test]
 async fn a_remote_occupant_who_cannot_be_told_of_a_stop_is_told_after_the_start() {
     let (cluster, rooms, _alice) = single_server().await;
-    // The first node has no way to other servers.
+    // Node 1 cannot reach remote servers.
     let far = Far(vec![OtherServers::of(&cluster.harness(2).router)]);
     let router = &cluster.harness(1).router;
     router.services().set_remote(Arc::new(Unreachable::default()));
@@ -211,7 +212,7 @@ async fn a_remote_occupant_who_cannot_be_told_of_a_stop_is_told_after_the_start(
     assert_eq!(far.take(), ["remy unavailable 110 333"]);
 }
 
-/// A server for which all stanzas wait. It notes the occupants whose removal is withdrawn, with their rooms.
+/// A remote server to which nothing is ever sent. Records the room and occupant of each withdrawn removal.
 #[derive(Default)]
 struct Unreachable(Mutex<Vec<String>>);
 
@@ -276,7 +277,7 @@ async fn an_occupant_leaves_whose_jid_belongs_to_a_session_that_has_not_entered(
         ..
     } = Coven::open().await;
     record(&cluster, &rooms[2], 3, &carol).await;
-    // Now the session is like a new one with the same resource.
+    // Make the session look like a new one bound to the same resource.
     let _ = carol.session.take_directed();
     for _ in 0..2 {
         alice.receives_nothing();
@@ -317,7 +318,7 @@ async fn a_row_from_before_the_password_of_its_room_lets_nobody_in() {
         timeout(Duration::from_secs(60), rewriting).await.unwrap();
         restart(&cluster).await;
         if is_stale {
-            // An earlier version does not know these rows, and leaves them as they are.
+            // Simulate an earlier version, which is unaware of these rows and leaves them stale.
             let removed = Vec::new();
             rooms
                 .change_occupants(&[OccupantsChange { room, put, removed }])
@@ -361,7 +362,7 @@ async fn a_remote_occupant_whose_ban_the_dead_owner_has_only_stored_is_told() {
 
 #[tokio::test]
 async fn a_session_with_a_record_is_adopted_and_nobody_notices() {
-    // Its node has the room, or another one has.
+    // Covers a session on the owner node and one on a non-owner.
     for node in [1, 3] {
         let Coven {
             cluster,
@@ -384,7 +385,7 @@ async fn a_session_with_a_record_is_adopted_and_nobody_notices() {
         cluster.settle().await;
         let gone = summary(&bob.next_stanza().unwrap());
         assert!(["alice unavailable 333", "carol unavailable 333"].contains(&gone.as_str()));
-        // This one comes back from Dave as an error.
+        // Dave's copy of this message bounces.
         bob.sends(&message("hi")).await;
         cluster.settle().await;
         bob.receives(&heard("bob", "bob", "hi"));
@@ -474,7 +475,7 @@ async fn the_presence_of_a_remote_occupant_causes_no_write() {
     far.enter(&cluster, 1).await;
     let away = format!("<presence to='{ROOM}/remy'><show>away</show></presence>");
     sends(&cluster, 1, &away).await;
-    // A later change is stored, and so would this one be.
+    // Wait for a later change to be stored, by which time the presence would have been written as well.
     let _bob = enter(&cluster, 1, "bob").await;
     wait_for_rows(&cluster, |rows| rows.len() == 3).await;
     let (rooms, room) = stored_room(&cluster).await;

@@ -1,4 +1,4 @@
-//! Nodes that die, stop, or are cut off. Nobody on a living node is thrown out.
+//! Node failure, shutdown and network partitions. Occupants on live nodes are never removed.
 
 use muc::Settings;
 use testkit::{
@@ -30,9 +30,9 @@ async fn the_owner_dies_and_its_people_leave_once_while_the_others_stay() {
         client.receives(&heard("bob", name, "hi"));
         client.receives_nothing();
     }
-    // Alice is back on another node, and still the owner of the room.
+    // Alice rejoins through another node and still has her owner affiliation.
     let mut alice = enter(&cluster, 2, "alice").await;
-    let first = alice.next_stanza().expect("presence of the others").to_xml();
+    let first = alice.next_stanza().expect("another occupant's presence").to_xml();
     assert!(first.contains("/bob"), "{first}");
     alice.next_stanza();
     let own = alice.next_stanza().expect("own presence").to_xml();
@@ -49,7 +49,7 @@ async fn another_node_dies_and_its_people_leave_once() {
     } = Coven::open().await;
     cluster.kill(3).await;
     cluster.settle().await;
-    // The owner knows who that was.
+    // The owner node survived, so it can include the occupant ID.
     bob.receives(&lost("carol", "bob", OCCUPANT_ID));
     bob.receives_nothing();
     assert!(
@@ -71,7 +71,7 @@ async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() 
     let mut bob = bob.with_acknowledgements();
     bob.sends(&message("hi")).await;
     cluster.harness(2).router.settled().await;
-    assert_eq!(bob.handled(), 0, "nobody has stored it");
+    assert_eq!(bob.handled(), 0, "the message is not stored yet");
     cluster.kill(1).await;
     cluster.settle().await;
     assert_eq!(bob.handled(), 1);
@@ -82,10 +82,11 @@ async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() 
     }
 }
 
-/// The owner dies after it has stored a message and told one node. Whoever has missed it gets it, and nobody twice.
+/// The owner node fails after storing a message and sending it to only one peer. Each occupant must receive it exactly
+/// once.
 #[tokio::test]
 async fn a_message_that_only_some_have_seen_reaches_the_others() {
-    // The next owner may have no memory for the message, and finds it in the database.
+    // With no history cache, the next owner has to read the message from the database.
     for (informed, history_bytes) in [(2, usize::MAX), (3, 0)] {
         let missing = 5 - informed;
         let settings = Settings {
@@ -122,7 +123,7 @@ async fn a_message_that_only_some_have_seen_reaches_the_others() {
     }
 }
 
-/// The owner dies after it has stored an affiliation, and before it has told anybody.
+/// The owner node fails between storing an affiliation and announcing it to its peers.
 #[tokio::test]
 async fn an_affiliation_that_nobody_has_seen_is_shown_by_the_next_owner() {
     let Coven {
@@ -147,7 +148,7 @@ async fn an_affiliation_that_nobody_has_seen_is_shown_by_the_next_owner() {
     cluster.settle().await;
     for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
         client.receives(&lost("alice", name, ""));
-        let shown = client.next_stanza().expect("presence of Bob").to_xml();
+        let shown = client.next_stanza().expect("Bob's presence").to_xml();
         for part in ["/bob'", "affiliation='admin'", "role='moderator'"] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
@@ -177,7 +178,7 @@ async fn a_stopping_node_hands_its_rooms_over_and_nobody_notices() {
     }
 }
 
-/// The room has never heard of the node that the stanza comes from.
+/// The stanza comes from a node that the room has never heard from.
 #[tokio::test]
 async fn a_stanza_that_a_stopping_node_has_not_handled_goes_to_the_next_owner() {
     let cluster = ClusterHarness::standalone(2).await;
@@ -192,7 +193,7 @@ async fn a_stanza_that_a_stopping_node_has_not_handled_goes_to_the_next_owner() 
     cluster.harness(2).router.settled().await;
     rooms[0].stop(&cluster.harness(1).router.context());
     cluster.settle().await;
-    let first = bob.next_stanza().expect("presence of Alice").to_xml();
+    let first = bob.next_stanza().expect("Alice's presence").to_xml();
     assert!(first.contains("/alice"), "{first}");
 }
 
@@ -208,7 +209,7 @@ async fn a_node_that_was_cut_off_brings_its_people_back() {
     cluster.expel(3).await;
     cluster.settle().await;
     bob.receives(&lost("carol", "bob", OCCUPANT_ID));
-    // It has another number now, as a node always does that was declared dead.
+    // A node that was declared dead always rejoins with a new ID.
     cluster.join_router(4, &cluster.harness(3).router).await;
     cluster.settle().await;
     bob.receives(&present("carol", "bob"));
@@ -234,10 +235,10 @@ async fn two_nodes_that_create_a_room_at_the_same_time_create_one() {
         client.sends(&join(&format!("heath@conference.localhost/{name}"))).await;
     }
     cluster.settle().await;
-    let answers = [&mut alice, &mut bob].map(|client| client.next_stanza().expect("an answer").to_xml());
+    let answers = [&mut alice, &mut bob].map(|client| client.next_stanza().expect("a response").to_xml());
     let created = answers.iter().filter(|answer| answer.contains("<status code='201'/>"));
     assert_eq!(created.count(), 1, "{answers:?}");
-    // For the other one, it does not exist before its creator has opened it.
+    // The loser of the race finds the room locked.
     let refused = answers.iter().filter(|answer| answer.contains("<item-not-found"));
     assert_eq!(refused.count(), 1, "{answers:?}");
 }

@@ -1,4 +1,4 @@
-//! Members whose devices are on other nodes than their room.
+//! Members whose devices are connected to nodes other than the room's owner.
 
 use protocol::ns;
 use storage::ShownTo;
@@ -76,14 +76,14 @@ async fn clients_on_two_nodes_are_told_once_of_the_room_of_their_group() {
     let router = &cluster.harness(1).router;
     let group = TestGroup::create(router, "localhost", "staff", ShownTo::Nobody, &[]).await;
     group.add(&[&jid("dora@localhost")]).await;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("it is served"));
-    let room = storage.rooms().find(host, "coven").await.expect("the database answers");
-    let group = storage.groups().get(host, "staff").await.expect("the database answers");
+    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
+    let group = storage.groups().get(host, "staff").await.expect("query succeeds");
     let (room, group) = (room.expect("the room").number, group.expect("the group").number);
     let set = storage.rooms().set_group(room, group, Some("member")).await;
-    set.expect("the database answers");
+    set.expect("query succeeds");
     for harness in cluster.harnesses() {
-        harness.router.refresh_sharing().await.expect("the database answers");
+        harness.router.refresh_sharing().await.expect("query succeeds");
     }
     cluster.settle().await;
     for client in &mut clients {

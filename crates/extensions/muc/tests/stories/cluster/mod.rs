@@ -1,5 +1,6 @@
-//! Stories of rooms whose people are on several nodes, and of nodes that stop, die and come back. Every story begins
-//! with Alice, Bob and Carol on the nodes 1, 2 and 3. Alice has created the room, so her node owns it.
+//! Stories for rooms that span several nodes, including node shutdown, failure and recovery.
+//!
+//! Most start with Alice, Bob and Carol on nodes 1, 2 and 3. Alice created the room, so node 1 owns it.
 
 mod bursts;
 mod counts;

@@ -1,4 +1,4 @@
-//! Clients that resume their streams on other nodes. Their sessions move there, and nobody in the room notices.
+//! Stream resumption on a different node. The session moves without any effect visible in the room.
 
 use crate::cluster::support::{Coven, enter, heard, lost, message};
 
@@ -12,7 +12,7 @@ async fn a_client_that_has_moved_misses_nothing_when_its_former_node_dies() {
         ..
     } = Coven::open().await;
     let mut carol = cluster.resume(&carol, 3, 2).await;
-    // The room must not send anything that way any more.
+    // The room must no longer route through the previous node.
     cluster.cut(1, 3);
     alice.sends(&message("hi")).await;
     cluster.settle().await;
@@ -24,7 +24,7 @@ async fn a_client_that_has_moved_misses_nothing_when_its_former_node_dies() {
     }
 }
 
-/// What the room has sent to the former node comes before what it sends to the new one.
+/// Stanzas routed through the previous node must arrive before those routed through the new one.
 #[tokio::test]
 async fn a_client_that_moves_while_others_talk_gets_their_messages_in_order() {
     let Coven {
@@ -47,7 +47,7 @@ async fn a_client_that_moves_while_others_talk_gets_their_messages_in_order() {
     carol.receives_nothing();
 }
 
-/// Only the dead node had known that the client was in the room.
+/// Before the move, only the failed node had a record of the client's session.
 #[tokio::test]
 async fn a_client_that_has_moved_stays_in_the_room_when_its_former_node_was_the_owner() {
     let Coven { cluster, mut bob, .. } = Coven::open().await;

@@ -1,4 +1,4 @@
-//! The order of messages and of people who enter, and the cost of messages.
+//! Ordering of messages and joins across nodes, and the cluster traffic per message.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use testkit::{test_rooms::join, test_router::Client};
 
 use crate::cluster::support::{Coven, ROOM, enter, full, message};
 
-/// Texts of all messages that the client has received.
+/// Drains the client's stanzas and returns their bodies.
 fn texts(client: &mut Client) -> Vec<String> {
     let received = std::iter::from_fn(|| client.next_stanza());
     received
@@ -36,17 +36,17 @@ async fn everybody_sees_the_order_of_the_archive() {
     assert!(seen.iter().all(|order| *order == seen[0]), "{seen:#?}");
 
     let storage = cluster.harness(2).router.storage();
-    let host = cluster.harness(2).router.hosts().id("localhost").expect("it is served");
+    let host = cluster.harness(2).router.hosts().id("localhost").expect("host exists");
     let room = storage
         .rooms()
         .find(host, ROOM.split('@').next().unwrap_or_default())
         .await;
-    let room = room.expect("the database answers").expect("the room is stored");
+    let room = room.expect("query succeeds").expect("the room is stored");
     let rows = storage
         .log()
         .archived(room.number.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
         .await
-        .expect("the database answers");
+        .expect("query succeeds");
     let archived = rows.iter().filter_map(muc::archived_message);
     let archived: Vec<String> = archived
         .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
@@ -77,7 +77,7 @@ async fn one_of_two_people_at_different_nodes_gets_a_nickname() {
     );
 }
 
-/// However many people are on a node, it gets a message once.
+/// Each node receives a message once, regardless of how many occupants it has.
 #[tokio::test]
 async fn a_message_costs_one_frame_for_each_node() {
     let Coven { cluster, mut bob, .. } = Coven::open().await;
@@ -88,7 +88,7 @@ async fn a_message_costs_one_frame_for_each_node() {
     let before = cluster.frames();
     bob.sends(&message("hi")).await;
     cluster.settle().await;
-    // To the owner, back to the sender's node, and to the third one.
+    // One frame to the owner node, one back to the sender's node, and one to the third node.
     assert_eq!(cluster.frames() - before, 3);
     for client in &mut others {
         assert_eq!(texts(client), ["hi"]);

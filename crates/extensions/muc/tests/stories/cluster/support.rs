@@ -1,4 +1,4 @@
-//! A room over three nodes.
+//! Fixture and stanza builders for a room that spans three nodes.
 
 use muc::{Rooms, Settings};
 use testkit::{
@@ -9,7 +9,7 @@ use testkit::{
 
 pub(crate) const ROOM: &str = "coven@conference.localhost";
 
-/// Nodes, and one person on each.
+/// A three-node cluster with one occupant on each node.
 pub(crate) struct Coven {
     pub(crate) cluster: ClusterHarness,
     pub(crate) rooms: Vec<Rooms>,
@@ -44,7 +44,7 @@ impl Coven {
     }
 }
 
-/// Binds a client on a node and lets it enter the room under its own name.
+/// Connects a client to `node` and joins the room, using `name` as both username and nickname.
 pub(crate) async fn enter(cluster: &ClusterHarness, node: u64, name: &str) -> Client {
     let mut client = cluster.harness(node).online(&full(name)).await;
     client.sends(&join(&format!("{ROOM}/{name}"))).await;
@@ -56,12 +56,12 @@ pub(crate) fn full(name: &str) -> String {
     format!("{name}@localhost/a")
 }
 
-/// A message to everybody.
+/// Builds a groupchat message to the room.
 pub(crate) fn message(body: &str) -> String {
     format!("<message type='groupchat' to='{ROOM}'><body>{body}</body></message>")
 }
 
-/// The message as `to` gets it.
+/// Builds the groupchat message that `to` is expected to receive.
 pub(crate) fn heard(from: &str, to: &str, body: &str) -> String {
     format!(
         "<message type='groupchat' from='{ROOM}/{from}' to='{}'><body>{body}</body>\
@@ -71,7 +71,7 @@ pub(crate) fn heard(from: &str, to: &str, body: &str) -> String {
     )
 }
 
-/// Presence of somebody whose node is lost.
+/// Builds the expected unavailable presence for an occupant whose node failed.
 pub(crate) fn lost(who: &str, to: &str, occupant_id: &str) -> String {
     format!(
         "<presence type='unavailable' from='{ROOM}/{who}' to='{}'><x xmlns='http://jabber.org/protocol/muc#user'>\
@@ -80,7 +80,7 @@ pub(crate) fn lost(who: &str, to: &str, occupant_id: &str) -> String {
     )
 }
 
-/// Presence of a participant, as another one gets it.
+/// Builds a participant's expected presence, as seen by another participant.
 pub(crate) fn present(who: &str, to: &str) -> String {
     format!(
         "<presence from='{ROOM}/{who}' to='{}'><x xmlns='http://jabber.org/protocol/muc#user'>\
