@@ -1,4 +1,4 @@
-//! XEP-0133 §4.1, §4.7: adding an account, and changing its password.
+//! Commands to add an account and change its password (XEP-0133 §4.1, §4.7).
 
 use i18n::counted;
 use ops::{
@@ -16,15 +16,15 @@ use super::{
     table::Report,
 };
 
-/// Additional field, not in §4.1: allows a name that looks like another account's.
+/// Non-standard field that allows a username confusable with an existing one.
 const LOOKALIKE: &str = "lookalike";
 
 type Filled = Vec<Form>;
 
 pub(super) async fn ask_new(caller: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(empty_form("Add a user")
-        .instruction("The account can be used at once.")
-        .field(account(&format!("Address, as in alice@{}", caller.host)))
+        .instruction("The account can be used immediately.")
+        .field(account(&format!("JID, for example alice@{}", caller.host)))
         .field(
             Field::new("password", FieldKind::TextPrivate)
                 .label("Password")
@@ -32,20 +32,20 @@ pub(super) async fn ask_new(caller: Caller, _: Filled) -> Result<Form, OpsError>
         )
         .field(
             Field::new("password-verify", FieldKind::TextPrivate)
-                .label("Password again")
+                .label("Confirm password")
                 .required(),
         )
-        .field(Field::new("email", FieldKind::TextSingle).label("E-mail address"))
+        .field(Field::new("email", FieldKind::TextSingle).label("Email address"))
         .field(Field::new("given_name", FieldKind::TextSingle).label("Given name"))
         .field(Field::new("surname", FieldKind::TextSingle).label("Family name"))
         .field(
             Field::new(LOOKALIKE, FieldKind::Boolean)
-                .label("Allow a name that looks like that of another account")
+                .label("Allow a username that looks like an existing one")
                 .value("0"),
         ))
 }
 
-/// §4.1.
+/// Creates the account, then saves its vCard (§4.1). A vCard error is only reported as a note.
 pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
     let password = password_of(last(&filled)?)?;
@@ -58,6 +58,7 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
             ..AddAccount::default()
         })
         .await?;
+
     let mut report = Report::note(format!("{jid} was created."));
     let card = card_of(last(&filled)?);
     if card != VcardFields::default()
@@ -68,13 +69,13 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
             })
             .await
     {
-        let text = format!("The name and e-mail address were not stored: {error}");
+        let text = format!("Failed to save the name and email address: {error}");
         report.notes.push(Note::error(text));
     }
     Ok(report)
 }
 
-/// The vCard with the name and e-mail address in the form.
+/// Builds a vCard from the submitted name and email address.
 fn card_of(form: &Form) -> VcardFields {
     let text = |var| form.get(var).unwrap_or_default().trim().to_owned();
     let full_name = format!("{} {}", text("given_name"), text("surname"));
@@ -87,8 +88,8 @@ fn card_of(form: &Form) -> VcardFields {
 
 pub(super) async fn ask_password(_: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(empty_form("Change a user's password")
-        .instruction("The user's sessions end.")
-        .field(account("Address"))
+        .instruction("The user's sessions will be closed.")
+        .field(account("JID"))
         .field(
             Field::new("password", FieldKind::TextPrivate)
                 .label("New password")
@@ -96,7 +97,7 @@ pub(super) async fn ask_password(_: Caller, _: Filled) -> Result<Form, OpsError>
         ))
 }
 
-/// §4.7.
+/// Changes the password and closes the user's sessions (§4.7).
 pub(super) async fn set_password(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
     let password = password_of(last(&filled)?)?;
@@ -108,7 +109,7 @@ pub(super) async fn set_password(caller: Caller, filled: Filled) -> Result<Repor
         .await?;
     let reminder = changed.reminder().map(|it| format!(" {it}")).unwrap_or_default();
     Ok(Report::note(format!(
-        "The password of {jid} was changed, {}.{reminder}",
-        counted(changed.closed_sessions, "session ends", "sessions end")
+        "Password changed for {jid}, {}.{reminder}",
+        counted(changed.closed_sessions, "session closed", "sessions closed")
     )))
 }

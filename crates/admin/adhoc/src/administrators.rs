@@ -1,4 +1,5 @@
-//! XEP-0133 §4.29: the owners of this server. Administrators with other roles are not in the list and keep their roles.
+//! Command to edit the list of server owners (XEP-0133 §4.29). Administrators with other roles are not listed and keep
+//! their roles.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,8 @@ use super::{
 
 pub(super) async fn ask(caller: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
     let owners = owners(&caller).await?;
-    Ok(empty_form("Owners of this server")
-        .instruction("Owners have all permissions. An address removed from the list is no longer an administrator.")
+    Ok(empty_form("Server owners")
+        .instruction("Owners have all permissions. Removing a JID from this list revokes its administrator access.")
         .field(
             Field::new("adminjids", FieldKind::JidMulti)
                 .label("Owners")
@@ -29,13 +30,14 @@ pub(super) async fn ask(caller: Caller, _: Vec<Form>) -> Result<Form, OpsError> 
         ))
 }
 
-/// New owners are added first, so that there is always an owner.
+/// Applies the submitted list. Roles are granted before any are revoked, so the server always has an owner.
 pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
     let wanted = last(&filled)?.values("adminjids").iter().map(|jid| jid.trim());
     let wanted: BTreeSet<String> = wanted.filter(|jid| !jid.is_empty()).map(normalised).collect();
     if wanted.is_empty() {
         return Err(OpsError::Field(text!("at least one owner must remain")));
     }
+
     let owners = owners(&caller).await?;
     let mut done = Vec::new();
     for jid in wanted.difference(&owners) {
@@ -61,8 +63,9 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
             revoked.map(|()| "is no longer an administrator".to_owned()),
         ));
     }
+
     if done.is_empty() {
-        return Ok(Report::note("Nothing has changed."));
+        return Ok(Report::note("No changes were made."));
     }
     report(done)
 }
@@ -75,7 +78,7 @@ async fn owners(caller: &Caller) -> Result<BTreeSet<String>, OpsError> {
         .collect())
 }
 
-/// The normalised bare JID. An invalid one stays as it is, and `ops` refuses it.
+/// Returns the normalized bare JID. Invalid input is passed through for `ops` to reject.
 fn normalised(jid: &str) -> String {
     jid.parse::<Jid>()
         .map_or_else(|_| jid.to_owned(), |jid| jid.bare_str().to_owned())

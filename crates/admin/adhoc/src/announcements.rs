@@ -1,4 +1,4 @@
-//! XEP-0133 §4.23: a message to all users of the host who are online.
+//! Command to send an announcement to a host's online users (XEP-0133 §4.23).
 
 use i18n::counted;
 use ops::{OpsError, sessions::Announce};
@@ -12,7 +12,7 @@ use super::{
 
 pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
     Ok(empty_form("Announcement")
-        .instruction("All users of this host who are online receive the message.")
+        .instruction("The message is sent to all online users on this host.")
         .field(
             Field::new("announcement", FieldKind::TextMulti)
                 .label("Text")

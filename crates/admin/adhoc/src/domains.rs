@@ -1,4 +1,4 @@
-//! XEP-0133 §4.11, §4.12: the block list of the server, and the only domains that users can talk to.
+//! Commands to edit the server's blocklist and domain allowlist (XEP-0133 §4.11, §4.12).
 
 use ops::{
     OpsError, PAGE_MAX, Page,
@@ -16,21 +16,18 @@ use super::{
 
 type Filled = Vec<Form>;
 
-/// Field with the blocked JIDs.
 const BLOCKED_FIELD: &str = "blacklistjids";
-/// Field with the allowed domains.
 const ALLOWED_FIELD: &str = "whitelistjids";
-/// Property with the allowed domains.
 const ALLOWED: &str = "s2s.allowed";
 
 pub(super) async fn ask_blocked(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    let field = Field::new(BLOCKED_FIELD, FieldKind::JidMulti).label("Addresses and domains");
-    Ok(empty_form("Block list")
-        .instruction("Users cannot talk to these addresses, or to people at these domains and their subdomains.")
+    let field = Field::new(BLOCKED_FIELD, FieldKind::JidMulti).label("JIDs and domains");
+    Ok(empty_form("Blocklist")
+        .instruction("Users cannot communicate with these JIDs, or with these domains and their subdomains.")
         .field(field.values_from(blocked(&caller).await?)))
 }
 
-/// §4.11.
+/// Blocks the entries added to the form and unblocks those removed from it (§4.11).
 pub(super) async fn set_blocked(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let (present, wanted) = (blocked(&caller).await?, last(&filled)?.values(BLOCKED_FIELD));
     let wanted = wanted.iter().map(String::as_str).filter(|jid| !jid.is_empty());
@@ -44,10 +41,10 @@ pub(super) async fn set_blocked(caller: Caller, filled: Filled) -> Result<Report
     for jid in present.iter().filter(|jid| !kept.contains(jid)) {
         caller.call(UnblockDomain { domain: jid.to_owned() }).await?;
     }
-    Ok(Report::note(format!("Entries in the list: {}.", kept.len())))
+    Ok(Report::note(format!("Blocklist entries: {}.", kept.len())))
 }
 
-/// The blocked JIDs and domains. A form has only the first page of a long list, and does not change the others.
+/// Returns the first page of blocked JIDs and domains. The command neither shows nor changes later pages.
 async fn blocked(caller: &Caller) -> Result<Vec<String>, OpsError> {
     let entries = caller
         .call(ListBlocklist {
@@ -59,7 +56,8 @@ async fn blocked(caller: &Caller) -> Result<Vec<String>, OpsError> {
     Ok(blocked.map(|entry| entry.jid).collect())
 }
 
-/// The form has the present list. If that is encrypted, it has only a placeholder, which cannot be stored.
+/// Builds a form prefilled with the current allowlist. An encrypted value appears as a placeholder that cannot be
+/// saved.
 pub(super) async fn ask_allowed(caller: Caller, _: Filled) -> Result<Form, OpsError> {
     let property = caller
         .call(ShowProperty {
@@ -70,14 +68,14 @@ pub(super) async fn ask_allowed(caller: Caller, _: Filled) -> Result<Form, OpsEr
     let domains = present.split(',').filter(|domain| !domain.is_empty());
     let field = Field::new(ALLOWED_FIELD, FieldKind::JidMulti).label("Domains");
     Ok(empty_form("Allowed domains")
-        .instruction("Users can only talk to people at these domains and their subdomains. An empty list allows all.")
+        .instruction("Users can communicate only with these domains and their subdomains. Leave empty to allow all.")
         .field(field.values_from(domains)))
 }
 
-/// §4.12.
+/// Replaces the allowlist (§4.12).
 pub(super) async fn set_allowed(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let domains = last(&filled)?.values(ALLOWED_FIELD).join(",");
     let set = caller.call(SetProperty::of(ALLOWED, &domains)).await?;
     let count = set.value.as_list().unwrap_or_default().len();
-    Ok(Report::note(format!("Domains in the list: {count}.")))
+    Ok(Report::note(format!("Allowed domains: {count}.")))
 }

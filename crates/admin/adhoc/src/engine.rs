@@ -1,4 +1,7 @@
-//! Runs the steps of a command (XEP-0050 §3).
+//! Multi-step command execution (XEP-0050 §3).
+//!
+//! A command runs only after all its forms have been submitted and any required 2FA code has been verified. The
+//! caller's role is checked again at every step.
 
 use ops::{OpsError, Role};
 use protocol::{
@@ -18,11 +21,11 @@ use super::{
     table::{self, Command},
 };
 
-/// Handles one request of a client: starts a command, or continues it.
+/// Handles a client request that starts or continues a command.
 pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, request: &Request) -> Answer {
     let asked = commands::Command::parse(&request.payload)?;
     let Some(command) = table::find(&asked.node) else {
-        // Ordinary users get the same answer for every command that is not for them.
+        // Don't let regular users distinguish unknown commands from forbidden ones.
         return Err(match caller.actor.role() {
             Role::User => Condition::Forbidden.into(),
             _ => unknown(&asked.node),
@@ -31,6 +34,7 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
     if !command.needs.allows(caller.actor.role()) {
         return Err(Condition::Forbidden.into());
     }
+
     let (id, mut state) = match asked.session {
         Some(id) => {
             let state = running.take(&id, request.from(), command.node)?;
@@ -38,6 +42,7 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
         }
         None => return begin(running, proofs, caller, command, request, asked.action).await,
     };
+
     let mut notes = Vec::new();
     match asked.action {
         Action::Cancel => {
@@ -56,7 +61,7 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
         }
         Action::Execute | Action::Next | Action::Complete => match asked.form {
             Some(form) if form.kind == FormKind::Submit => {
-                // A program that knows the command may send its first answers along with the code.
+                // A client that knows the command may submit the first form's values along with the code.
                 let has_answers = !state.is_code_due || (command.steps > 0 && !has_only_code(&form));
                 match check_code(proofs, &caller, &mut state, &form).await {
                     Ok(()) => state.filled.extend(has_answers.then_some(form)),
@@ -76,7 +81,7 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
     advance(running, caller, command, id, state, notes).await
 }
 
-/// Checks the code of the second factor, if the form has asked for it.
+/// Verifies the submitted 2FA code, if one was requested.
 async fn check_code(proofs: &Proofs, caller: &Caller, state: &mut RunningCommand, form: &Form) -> Result<(), Note> {
     if state.is_code_due {
         let checked = proofs.check(caller, form).await;
@@ -103,8 +108,8 @@ async fn begin(
     advance(running, caller, command, new_id(), state, Vec::new()).await
 }
 
-/// Returns the next form, or runs the command after the last one. After invalid input, returns the same form again with
-/// an error note. `notes` are shown with the form.
+/// Responds with the next form and `notes`, or runs the command once all forms are submitted. Invalid input causes the
+/// same form to be shown again with an error note.
 async fn advance(
     running: &Running,
     caller: Caller,
@@ -116,7 +121,7 @@ async fn advance(
     loop {
         let filled = state.filled.clone();
         if filled.len() < command.steps || state.is_code_due {
-            // The code has a form of its own, because the command's forms show present values.
+            // Request the code in a separate form, because the command's own forms reveal current values.
             let form = match state.is_code_due {
                 true => Ok(empty_form(command.name).field(code_field())),
                 false => command.form(caller.clone(), filled).await,
@@ -124,7 +129,7 @@ async fn advance(
             let form = match form {
                 Ok(form) => form,
                 Err(error) if is_final(&error) || state.filled.is_empty() => return Err(failed(&error)),
-                // The next form cannot be built from the previous one, which is shown again.
+                // The next form cannot be built from the last submission, so go back a step.
                 Err(error) => {
                     notes.push(Note::error(error.to_string()));
                     state.filled.pop();
@@ -143,6 +148,7 @@ async fn advance(
             };
             return Ok(Some(response.to_element()));
         }
+
         match command.run(caller.clone(), filled).await {
             Ok(report) => {
                 let response = Response {
@@ -161,14 +167,14 @@ async fn advance(
     }
 }
 
-/// Whether other input would not help.
+/// Returns whether the command would fail even with different input.
 fn is_final(error: &OpsError) -> bool {
     matches!(error, OpsError::Denied { .. }) || error.is_unavailable()
 }
 
 fn unknown(node: &str) -> StanzaError {
     if node == table::GET_PASSWORD {
-        let why = "passwords are not stored, only their hashes: they cannot be shown";
+        let why = "passwords cannot be retrieved because only their hashes are stored";
         return StanzaError::with_text(Condition::NotAllowed, why);
     }
     Condition::ItemNotFound.into()

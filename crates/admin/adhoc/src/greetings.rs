@@ -1,4 +1,4 @@
-//! XEP-0133 §4.24–4.28: the message of the day, and the welcome message. Both are system properties.
+//! Commands for the message of the day and the welcome message (XEP-0133 §4.24–4.28), both stored as properties.
 
 use i18n::text;
 use ops::{
@@ -22,50 +22,50 @@ pub(super) async fn ask_new_motd(_: Caller, _: Filled) -> Result<Form, OpsError>
     Ok(motd_form(""))
 }
 
-/// The form has the present message.
+/// Builds a form prefilled with the current message of the day.
 pub(super) async fn ask_motd(caller: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(motd_form(&present(&caller, OF_THE_DAY).await?))
 }
 
-/// §4.24, §4.25.
+/// Sets or replaces the message of the day (§4.24, §4.25).
 pub(super) async fn set_motd(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     set(&caller, OF_THE_DAY, &text_of(last(&filled)?, "motd")).await?;
-    Ok(Report::note("Each user gets this message once."))
+    Ok(Report::note("Each user will receive this message once."))
 }
 
-/// §4.26.
+/// Deletes the message of the day (§4.26).
 pub(super) async fn delete_motd(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     delete(&caller, OF_THE_DAY).await?;
-    Ok(Report::note("There is no message of the day now."))
+    Ok(Report::note("The message of the day was deleted."))
 }
 
-/// The form has the present message.
+/// Builds a form prefilled with the current welcome message.
 pub(super) async fn ask_welcome(caller: Caller, _: Filled) -> Result<Form, OpsError> {
     let present = present(&caller, WELCOME).await?;
     Ok(empty_form("Welcome message")
-        .instruction("New users get it when they are online for the first time.")
+        .instruction("Sent to new users the first time they come online.")
         .field(message("welcome", &present)))
 }
 
-/// §4.27.
+/// Sets the welcome message (§4.27).
 pub(super) async fn set_welcome(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     set(&caller, WELCOME, &text_of(last(&filled)?, "welcome")).await?;
-    Ok(Report::note("New users get this message."))
+    Ok(Report::note("New users will receive this message."))
 }
 
-/// §4.28.
+/// Deletes the welcome message (§4.28).
 pub(super) async fn delete_welcome(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     delete(&caller, WELCOME).await?;
-    Ok(Report::note("There is no welcome message now."))
+    Ok(Report::note("The welcome message was deleted."))
 }
 
 fn motd_form(present: &str) -> Form {
     empty_form("Message of the day")
-        .instruction("Each user gets it once: at once, or when the user is online next.")
+        .instruction("Sent to each user once, either immediately or when they next come online.")
         .field(message("motd", present))
 }
 
-/// Field for a message, with its lines as values.
+/// Builds a `text-multi` field with one value per line of the message.
 fn message(var: &str, present: &str) -> Field {
     Field::new(var, FieldKind::TextMulti)
         .label("Text")

@@ -1,5 +1,6 @@
-//! Adding and removing group members, by administrators of the server or the group. XEP-0133 has no commands for this;
-//! the nodes and fields are those of Openfire, which clients know.
+//! Commands that let server and group administrators add and remove group members.
+//!
+//! XEP-0133 does not cover groups, so these use Openfire's command nodes and fields, which clients already support.
 
 use i18n::text;
 use ops::{
@@ -27,7 +28,7 @@ pub(super) async fn ask_added(caller: Caller, _: Filled) -> Result<Form, OpsErro
     if *caller.actor.role() != Role::GroupAdmin {
         return Ok(form);
     }
-    Ok(form.instruction("You can add users who share their presence with you, and you with them."))
+    Ok(form.instruction("You can add contacts if you can see each other's online status."))
 }
 
 pub(super) async fn ask_removed(caller: Caller, _: Filled) -> Result<Form, OpsError> {
@@ -40,7 +41,7 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
         .call(AddMembers::of_lines(&caller.host, &group, &members.join("\n")))
         .await?;
     let mut notes = vec![Note::info(format!(
-        "added: {}; there already: {}",
+        "added: {}; already members: {}",
         added.added, added.already
     ))];
     let refused = added.refused.into_iter();
@@ -70,11 +71,11 @@ async fn ask(caller: &Caller, title: &str) -> Result<Form, OpsError> {
         .await?
         .iter()
         .fold(which, |field, name| field.option(name, name));
-    let users = Field::new("users", FieldKind::JidMulti).label("Addresses").required();
+    let users = Field::new("users", FieldKind::JidMulti).label("JIDs").required();
     Ok(empty_form(title).field(which).field(users))
 }
 
-/// Names of the groups whose members the caller may change.
+/// Returns the names of the groups whose membership the caller may edit.
 async fn names(caller: &Caller) -> Result<Vec<String>, OpsError> {
     if let Actor::Account {
         jid,
@@ -102,14 +103,14 @@ fn group(filled: &[Form]) -> Result<String, OpsError> {
 
 fn members(filled: &[Form]) -> Result<Vec<String>, OpsError> {
     let named = last(filled)?.values("users").iter().map(|jid| jid.trim().to_owned());
-    // An address has one line. Line breaks make it invalid.
+    // The JIDs are later joined with newlines, so an embedded line break must invalidate a JID rather than split it.
     let members: Vec<String> = named
         .filter(|jid| !jid.is_empty())
         .map(|jid| jid.replace(['\r', '\n'], "\u{fffd}"))
         .collect();
     match members.len() {
-        0 => Err(OpsError::Field(text!("enter at least one address"))),
+        0 => Err(OpsError::Field(text!("enter at least one JID"))),
         1..=MEMBERS_MAX => Ok(members),
-        _ => Err(OpsError::Field(text!("enter at most 100 addresses at a time"))),
+        _ => Err(OpsError::Field(text!("enter at most 100 JIDs at a time"))),
     }
 }

@@ -1,4 +1,4 @@
-//! XEP-0401: links for new contacts, which every user can make, and for new accounts, which need an administrator.
+//! Invitation commands (XEP-0401). Any user can invite a contact; only administrators can create account invitations.
 
 use i18n::text;
 use ops::{
@@ -17,26 +17,26 @@ use super::{Caller, fields::last, table::Report};
 
 type Filled = Vec<Form>;
 
-/// Days until an invitation for a new account expires.
+/// Validity period of an account invitation.
 const DAYS: u32 = 7;
 
-/// §5.1.
+/// Creates a contact invitation (§5.1).
 pub(super) async fn invite(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     let links = caller.call(InviteContact).await?;
     Ok(report(links))
 }
 
-/// §5.4.
+/// Builds the account invitation form (§5.4).
 pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    let name = Field::new("username", FieldKind::TextSingle).label("Name. Empty: the invited person chooses it");
-    let contact = Field::new("roster-subscription", FieldKind::Boolean).label("Become a contact of the new user");
+    let name = Field::new("username", FieldKind::TextSingle).label("Username (leave empty to let the invitee choose)");
+    let contact = Field::new("roster-subscription", FieldKind::Boolean).label("Add the new user as a contact");
     Ok(Form::new(FormKind::Form)
         .title("Invite a new user")
         .field(name)
         .field(contact))
 }
 
-/// §5.4.
+/// Creates a single-use account invitation (§5.4).
 pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let form = last(&filled)?;
     let new = CreateInvitation {
@@ -55,12 +55,12 @@ pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsEr
     Ok(report(links))
 }
 
-/// Address of the caller, who becomes a contact of the new user.
+/// Returns the caller's JID for the new user's roster. Both accounts must be on the same host.
 fn contact(caller: &Caller) -> Result<String, OpsError> {
     match &caller.actor {
         Actor::Account { jid, .. } if jid.domain() == caller.host => Ok(jid.to_string()),
         _ => Err(OpsError::Field(text!(
-            "you can only become a contact of new users on your own host"
+            "you can add the new user as a contact only on your own host"
         ))),
     }
 }
@@ -69,8 +69,8 @@ fn report(links: CreatedInvitation) -> Report {
     let field = |name: &str, label: &str| Field::new(name, FieldKind::TextSingle).label(label);
     let form = Form::of_type(FormKind::Result, ns::INVITATION)
         .title("Invitation")
-        .field(field("uri", "Address for chat apps").values_from(links.uri))
-        .field(field("landing-url", "Link to send").value(links.page))
+        .field(field("uri", "Link for chat apps").values_from(links.uri))
+        .field(field("landing-url", "Link to share").value(links.page))
         .field(field("expire", "Valid until").value(datetime::format(links.expires_at)));
     Report::form(form)
 }

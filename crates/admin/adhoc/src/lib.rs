@@ -1,14 +1,15 @@
-//! XEP-0050: Ad-Hoc Commands, and XEP-0133: Service Administration. Administrators manage the server from their chat
-//! client, with the same operations and the same permissions as in the console. Administrators of a group add
-//! and remove its members. All users can invite contacts (XEP-0401), and decide about the messages of strangers.
+//! Ad-Hoc Commands (XEP-0050) and Service Administration (XEP-0133).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | permissions, and the list of commands | this file |
-//! | the table of commands | `table` |
-//! | steps of a command, and its state between them | `engine`, `running` |
-//! | second factors | `proofs` |
-//! | the commands themselves | all others |
+//! Administrators can manage the server from an XMPP client, with the same operations and permissions as in the admin
+//! console. Group administrators can add and remove members. Any user can invite contacts (XEP-0401) and choose how
+//! messages from strangers are handled.
+//!
+//! The crate root resolves the caller's permissions and handles command discovery. Most modules implement commands,
+//! with these exceptions:
+//!
+//! - `table` declares the commands.
+//! - `engine` executes their steps, and `running` holds the state between steps.
+//! - `proofs` enforces two-factor authentication (2FA).
 
 mod accounts;
 mod administrators;
@@ -45,48 +46,47 @@ use proofs::Proofs;
 use running::Running;
 use table::Command;
 
-/// The feature that runs commands.
+/// Router feature that lists and executes ad-hoc commands.
 #[derive(Default)]
 pub struct Commands {
-    /// Set after the start, because `ops` needs the router, which needs all features first.
+    /// Set after startup to break a dependency cycle: `ops` needs the router, which is built from the features.
     services: RwLock<Option<Arc<Services>>>,
     running: Running,
     proofs: Proofs,
 }
 
-/// The sender of a command, with its permissions.
+/// The sender of a command, and the permissions it runs with.
 #[derive(Clone)]
 struct Caller {
     services: Arc<Services>,
     actor: Actor,
-    /// Number of the chat session.
+    /// Generation number that identifies the sender's session.
     session: u64,
-    /// The address that the command was sent to: a host, or the sender's own account.
+    /// JID the command was addressed to: a host or the sender's own account.
     at: Jid,
-    /// Domain of that address.
+    /// Domainpart of the target JID.
     host: String,
 }
 
 impl Caller {
-    /// Runs an operation for the sender.
+    /// Runs an operation on behalf of the sender.
     async fn call<O: Operation>(&self, request: O) -> Result<O::Output, OpsError> {
         self.services.call(&self.actor, request).await
     }
 }
 
 impl Commands {
-    /// Enables the commands.
+    /// Starts accepting commands. Until this is called, they fail with `forbidden`.
     pub fn serve(&self, services: Arc<Services>) {
         *self.services.write() = Some(services);
     }
 
-    /// Disables the commands. Their services refer to the router, so its memory cannot be freed before this.
+    /// Stops accepting commands and drops the services, breaking the reference cycle that keeps the router alive.
     pub fn stop(&self) {
         *self.services.write() = None;
     }
 
-    /// The sender of the request with its current permissions. Senders without any get the same error for every
-    /// request.
+    /// Resolves the sender's current permissions. Unauthorized senders get the same error regardless of the request.
     async fn caller(&self, request: &Request) -> Result<Caller, StanzaError> {
         let services = self.services.read().clone();
         let (Some(session), Some(services)) = (&request.sender, &services) else {
@@ -95,22 +95,21 @@ impl Commands {
         if session.account.is_anonymous {
             return Err(Condition::Forbidden.into());
         }
+
         let address = session.address().ip();
         let actor = services.administrator(&session.account.jid, address).await;
-        // RFC 6120 §10.3.3: without a recipient, it is for the sender's own account.
+        // RFC 6120 §10.3.3: a stanza without `to` is handled on behalf of the sender's account.
         let at = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
-        // A device password and the token of an issuer are for chat only.
-        let actor = match actor
-            .map_err(|error| failed(&error))?
-            .filter(|_| !session.client.is_delegated())
-        {
-            Some(actor) => {
+        // Device passwords and identity provider tokens grant chat access only.
+        let actor = match actor.map_err(|error| failed(&error))? {
+        Some(actor) if !session.client.is_delegated() => {
                 let allowed = services.subsystem::<Logins>().check_address(&actor);
                 allowed.map_err(|error| failed(&error))?;
                 actor
             }
-            None => user(services, session, &at).await?,
+            _ => user(services, session, &at).await?,
         };
+
         Ok(Caller {
             services: services.clone(),
             actor,
@@ -121,8 +120,8 @@ impl Commands {
     }
 }
 
-/// A user without a role on the server. Some administer groups of their host. The others find their commands only at
-/// the host, not at their own account.
+/// Builds the actor for a user who has no server role. Group administrators may address commands to their host or their
+/// own account; other users may only address their host.
 async fn user(services: &Services, session: &Session, at: &Jid) -> Result<Actor, StanzaError> {
     let jid = session.account.jid.to_bare();
     let groups = services
@@ -164,13 +163,13 @@ impl Feature for Commands {
         if !request.is_set() {
             return Err(StanzaError::with_text(
                 Condition::BadRequest,
-                "the IQ has the wrong type for its payload",
+                "invalid IQ type for this payload",
             ));
         }
         engine::run(&self.running, &self.proofs, caller, request).await
     }
 
-    /// XEP-0050 §2.2, §2.3: the list of commands, and information about one command.
+    /// Handles discovery of the command list (XEP-0050 §2.2) and of individual commands (§2.3).
     async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
         let is_ours = node == ns::COMMANDS || table::find(node).is_some();
         if request.to == To::AnyAccount || !is_ours {
@@ -190,7 +189,7 @@ impl Feature for Commands {
     }
 }
 
-/// The commands that the caller may run. Other users get an empty list.
+/// Lists the commands the caller may run. Unauthorized senders get an empty list.
 fn list(node: &str, caller: &Result<Caller, StanzaError>) -> Answer {
     let items = match caller {
         Ok(caller) if node == ns::COMMANDS => items(caller),
@@ -250,15 +249,15 @@ fn command_info(command: &Command) -> Info {
     }
 }
 
-/// Converts an error that ends the command into a stanza error.
+/// Converts an error that aborts a command into a stanza error.
 fn failed(error: &OpsError) -> StanzaError {
     let condition = match error {
         OpsError::Denied { .. } | OpsError::AddressNotAllowed(_) | OpsError::SecondFactorRequired => {
             Condition::Forbidden
         }
         error if error.is_unavailable() => {
-            tracing::error!(target: "commands", %error, "a command failed");
-            return StanzaError::with_text(Condition::InternalServerError, "the database does not answer");
+            tracing::error!(target: "commands", %error, "ad-hoc command failed");
+            return StanzaError::with_text(Condition::InternalServerError, "the database is unavailable");
         }
         _ => Condition::NotAcceptable,
     };

@@ -1,5 +1,5 @@
-//! XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19: data, numbers and lists of accounts. Those of online users are in
-//! `online`.
+//! Commands that report last logins, account counts and account lists (XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19). See
+//! `online` for online users.
 
 use i18n::text;
 use ops::{
@@ -19,7 +19,7 @@ use super::{
     table::Report,
 };
 
-/// Maximum length of a list, which is also that of a list without a limit.
+/// Maximum list length. Also applies when the client requests no limit.
 pub(super) const LIST_MAX: u32 = 400;
 
 type Filled = Vec<Form>;
@@ -29,10 +29,11 @@ pub(super) async fn no_form(_: Caller, _: Filled) -> Result<Form, OpsError> {
 }
 
 pub(super) async fn ask_last_login(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    Ok(empty_form("Last login of users").field(accounts("Addresses")))
+    Ok(empty_form("Last login times").field(accounts("JIDs")))
 }
 
-/// §4.9. The XEP has a form for one account. Several are rows of a table with the same fields.
+/// Reports last login times (§4.9). The XEP defines the result for a single account; multiple accounts are returned as
+/// a table with the same fields.
 pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let mut rows = Vec::new();
     for jid in accounts_of(&filled)? {
@@ -40,10 +41,11 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
         let time = account.last_login.map(datetime::format);
         rows.push((account.jid, time));
     }
+
     let fields = |jid: &str, time: &Option<String>| {
         vec![
             Field::new("accountjids", FieldKind::JidMulti)
-                .label("Address")
+                .label("JID")
                 .value(jid),
             Field::new("lastlogin", FieldKind::TextSingle)
                 .label("Last login")
@@ -72,7 +74,7 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
     })
 }
 
-/// §4.13.
+/// Counts the host's accounts (§4.13).
 pub(super) async fn registered_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     let count = caller
         .call(CountAccounts {
@@ -82,7 +84,7 @@ pub(super) async fn registered_count(caller: Caller, _: Filled) -> Result<Report
     Ok(number("registeredusersnum", "Users", count))
 }
 
-/// §4.14.
+/// Counts the host's locked accounts (§4.14).
 pub(super) async fn disabled_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     let count = caller
         .call(CountLockedAccounts {
@@ -94,16 +96,16 @@ pub(super) async fn disabled_count(caller: Caller, _: Filled) -> Result<Report, 
 
 pub(super) async fn ask_length(_: Caller, _: Filled) -> Result<Form, OpsError> {
     let most = Field::new("max_items", FieldKind::ListSingle)
-        .label("Maximum number")
+        .label("Maximum number of results")
         .value("25");
     let numbers = ["25", "50", "75", "100", "150", "200", "none"];
     let most = numbers
         .into_iter()
         .fold(most, |field, number| field.option(number, number));
-    Ok(empty_form("Length of the list").field(most))
+    Ok(empty_form("Result limit").field(most))
 }
 
-/// §4.18.
+/// Lists the host's accounts (§4.18).
 pub(super) async fn registered(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let request = ListAccounts {
         host: Some(caller.host.clone()),
@@ -115,7 +117,7 @@ pub(super) async fn registered(caller: Caller, filled: Filled) -> Result<Report,
     Ok(jids("registereduserjids", "Users", found, page.next.is_some()))
 }
 
-/// §4.19.
+/// Lists the host's locked accounts (§4.19).
 pub(super) async fn disabled(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let most = max_items(&filled)?;
     let mut found = caller
@@ -128,14 +130,14 @@ pub(super) async fn disabled(caller: Caller, filled: Filled) -> Result<Report, O
     Ok(jids("disableduserjids", "Locked users", found, has_more))
 }
 
-/// The requested length of a list.
+/// Parses the requested result limit.
 pub(super) fn max_items(filled: &[Form]) -> Result<u32, OpsError> {
     match last(filled)?.get("max_items") {
         None | Some("" | "none") => Ok(LIST_MAX),
         Some(text) => match text.parse() {
             Ok(most @ 1..=LIST_MAX) => Ok(most),
             _ => Err(OpsError::Field(text!(
-                "the maximum number must be from 1 to {max}",
+                "the maximum number of results must be between 1 and {max}",
                 max = LIST_MAX
             ))),
         },
@@ -149,9 +151,9 @@ pub(super) fn number(var: &str, label: &str, count: u64) -> Report {
     Report::form(result_form().field(field))
 }
 
-/// A list of addresses. `has_more` says that it is not complete.
+/// Builds a report that lists JIDs, with a truncation note if `has_more` is set.
 pub(super) fn jids(var: &str, label: &str, jids: Vec<String>, has_more: bool) -> Report {
-    let note = has_more.then(|| Note::info(format!("The list has only the first {}.", jids.len())));
+    let note = has_more.then(|| Note::info(format!("Showing only the first {}.", jids.len())));
     let field = Field::new(var, FieldKind::JidMulti).label(label).values_from(jids);
     Report {
         notes: note.into_iter().collect(),

@@ -1,4 +1,4 @@
-//! XEP-0133 §4.10, §4.15–4.17, §4.20–4.22: statistics, numbers and lists of online users.
+//! Commands that count and list online users and report their statistics (XEP-0133 §4.10, §4.15–4.17, §4.20–4.22).
 
 use std::net::SocketAddr;
 
@@ -21,21 +21,21 @@ use super::{
     table::Report,
 };
 
-/// Sessions that are read at most. On larger servers, the console has the numbers.
+/// Maximum number of sessions to scan. On larger servers, the full counts are available in the admin console.
 const SESSIONS_MAX: usize = 10_000;
 
 type Filled = Vec<Form>;
 
-/// Users with sessions at the caller's host.
+/// Users with at least one session on the target host.
 #[derive(Default)]
 struct OnlineUsers {
     /// Bare JIDs, sorted, and whether each user is active.
     users: Vec<(String, bool)>,
-    /// Servers that did not answer, and whether sessions were left out.
+    /// Warnings about unreachable nodes and truncated results.
     notes: Vec<Note>,
 }
 
-/// Online users that a command lists.
+/// Selects which online users a command includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     All,
@@ -44,10 +44,10 @@ enum Kind {
 }
 
 pub(super) async fn ask_stats(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    Ok(empty_form("Sessions of a user").field(account("Address")))
+    Ok(empty_form("User sessions").field(account("JID")))
 }
 
-/// §4.10, without the number of logins per minute, which nobody counts.
+/// Reports a user's statistics (§4.10), except logins per minute, which are not tracked.
 pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
     let account = caller.call(ShowAccount { jid: jid.clone() }).await?.jid;
@@ -60,12 +60,13 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
     let found = caller.call(FilterSessions { node: None, filter }).await?;
     let own = found.sessions.iter().map(|session| &session.info);
     let own: Vec<&SessionInfo> = own.filter(|session| bare(session) == account).collect();
+
     let now = Timestamp::now();
     let form = result_form()
         .field(Field::new("accountjid", FieldKind::JidSingle).value(account.clone()))
         .field(
             Field::new("ipaddresses", FieldKind::ListMulti)
-                .label("Addresses of the clients")
+                .label("Client IP addresses")
                 .values_from(own.iter().map(|session| address(session))),
         )
         .field(
@@ -84,7 +85,7 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
         )
         .field(
             Field::new("stanzaspersecond", FieldKind::TextSingle)
-                .label("Stanzas per second from the clients")
+                .label("Incoming stanzas per second")
                 .value(format!(
                     "{:.1}",
                     own.iter().map(|session| rate(session, now)).sum::<f64>()
@@ -96,32 +97,32 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
     })
 }
 
-/// §4.15.
+/// Counts online users (§4.15).
 pub(super) async fn online_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     count(&caller, Kind::All, "onlineusersnum", "Online users").await
 }
 
-/// §4.16.
+/// Counts active users (§4.16).
 pub(super) async fn active_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     count(&caller, Kind::Active, "activeusersnum", "Active users").await
 }
 
-/// §4.17.
+/// Counts idle users (§4.17).
 pub(super) async fn idle_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
     count(&caller, Kind::Idle, "idleusersnum", "Idle users").await
 }
 
-/// §4.20.
+/// Lists online users (§4.20).
 pub(super) async fn online(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::All, "onlineuserjids", "Online users").await
 }
 
-/// §4.21.
+/// Lists active users (§4.21).
 pub(super) async fn active(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::Active, "activeuserjids", "Active users").await
 }
 
-/// §4.22. The field has the same name as that of active users.
+/// Lists idle users (§4.22), under the same field name as active users.
 pub(super) async fn idle(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::Idle, "activeuserjids", "Idle users").await
 }
@@ -166,10 +167,14 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
         for session in &page.sessions {
             found.add(&session.info);
         }
-        match page.sessions.last().filter(|_| page.next.is_some()) {
+
+        if page.next.is_none() {
+        return Ok(found);
+        }
+        match page.sessions.last() {
             Some(last) if read < SESSIONS_MAX => filter.after.clone_from(&last.info.jid),
             Some(_) => {
-                let text = format!("There are {} sessions. Only the first {read} were read.", page.total);
+                let text = format!("Only the first {read} of {} sessions were included.", page.total);
                 found.notes.push(Note::error(text));
                 return Ok(found);
             }
@@ -179,7 +184,7 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
 }
 
 impl OnlineUsers {
-    /// Adds a session. Sessions come sorted by address, so those of one user follow each other.
+    /// Records a session. Sessions arrive sorted by JID, so each user's sessions are adjacent.
     fn add(&mut self, session: &SessionInfo) {
         let (jid, is_active) = (bare(session), is_active(session));
         match self.users.last_mut() {
@@ -199,7 +204,7 @@ impl Kind {
     }
 }
 
-/// Whether somebody uses the client: it is connected, in the foreground (XEP-0352) and not marked as away.
+/// Returns whether the client is in use: connected, in the foreground (XEP-0352) and not marked as away.
 fn is_active(session: &SessionInfo) -> bool {
     let is_away = matches!(session.show.as_deref(), Some("away" | "xa"));
     session.is_connected && !session.is_inactive && !is_away
@@ -209,13 +214,12 @@ fn bare(session: &SessionInfo) -> &str {
     session.jid.split_once('/').map_or(&session.jid, |(bare, _)| bare)
 }
 
-/// IP address of the client, without its port.
 fn address(session: &SessionInfo) -> String {
     let address = session.address.parse::<SocketAddr>();
     address.map_or_else(|_| session.address.clone(), |address| address.ip().to_string())
 }
 
-/// Stanzas per second from the client since its login.
+/// Returns the average number of stanzas per second received from the client since login.
 fn rate(session: &SessionInfo, now: Timestamp) -> f64 {
     session.stanzas_in as f64 / now.duration_since(session.bound_at).as_secs_f64().max(1.0)
 }

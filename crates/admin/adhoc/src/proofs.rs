@@ -1,5 +1,7 @@
-//! Second factors. A chat session needs only a password, so a command of an administrator asks for the code before it
-//! shows or changes anything, as the console does. A correct code is remembered for the session for some time.
+//! Two-factor authentication (2FA) for commands.
+//!
+//! An XMPP login needs only a password, so administrative commands prompt for a code before they show or change
+//! anything, as the admin console does. The session then stays verified for the re-authentication interval.
 
 use std::{
     collections::HashMap,
@@ -13,22 +15,22 @@ use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{Caller, table::Command};
 
-/// Name of the field for the code. It is not in XEP-0133.
+/// Form field for the 2FA code. Not part of XEP-0133.
 const CODE: &str = "code";
-/// Maximum number of sessions with a confirmed code. The oldest one is forgotten and asked again.
+/// Maximum number of verified sessions. At the limit, the oldest is evicted and must enter a code again.
 const SESSIONS_MAX: usize = 1_000;
 
-/// Times of the last correct codes, by the numbers of the sessions.
+/// Time of the last successful verification, keyed by session generation.
 #[derive(Default)]
 pub(super) struct Proofs(Mutex<HashMap<u64, Instant>>);
 
 impl Proofs {
-    /// Whether the command has to ask for a code first.
+    /// Returns whether the caller must enter a code before running `command`.
     ///
     /// # Errors
-    /// If the administrator has no second factor although everyone needs one, or the database fails.
+    /// Fails if 2FA is mandatory and the administrator has not enrolled, or on a database error.
     pub(super) async fn is_code_due(&self, caller: &Caller, command: &Command) -> Result<bool, OpsError> {
-        // Ordinary users have no login at the console, and no second factor.
+        // Regular users have no console login and therefore no second factor.
         if matches!(command.needs, Needs::Account) || matches!(caller.actor.role(), Role::GroupAdmin | Role::User) {
             return Ok(false);
         }
@@ -36,10 +38,10 @@ impl Proofs {
         Ok(logins.needs_code(&caller.actor).await? && !self.is_fresh(caller.session, logins.proof_lasts()))
     }
 
-    /// Checks the code in a submitted form, and remembers it for the session.
+    /// Verifies the submitted code and marks the session as verified.
     ///
     /// # Errors
-    /// If the code is wrong, or there were too many attempts.
+    /// Fails if the code is incorrect or there have been too many attempts.
     pub(super) async fn check(&self, caller: &Caller, form: &Form) -> Result<(), LoginError> {
         let code = form.get(CODE).unwrap_or_default();
         caller
@@ -72,16 +74,15 @@ impl Proofs {
     }
 }
 
-/// Whether a submitted form has no other answers than the code.
+/// Returns whether the form contains no fields other than the code and `FORM_TYPE`.
 pub(super) fn has_only_code(form: &Form) -> bool {
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
     names.all(|name| name == CODE || name == "FORM_TYPE")
 }
 
-/// The field for the code.
 pub(super) fn code_field() -> Field {
     Field::new(CODE, FieldKind::TextSingle)
-        .label("Code from your app, or a recovery code")
+        .label("Authenticator app code or recovery code")
         .required()
 }
 
@@ -95,7 +96,7 @@ mod tests {
         let hour = Duration::from_secs(3600);
         proofs.add(1, now);
         assert!(proofs.is_fresh(1, hour) && !proofs.is_fresh(2, hour));
-        assert!(!proofs.is_fresh(1, Duration::ZERO), "each time");
+        assert!(!proofs.is_fresh(1, Duration::ZERO), "a zero TTL always requires a code");
         proofs.remove(1);
         assert!(!proofs.is_fresh(1, hour));
         for session in 0..=SESSIONS_MAX as u64 {

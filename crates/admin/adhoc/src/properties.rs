@@ -1,4 +1,4 @@
-//! Setting a system property, in two steps: the name, then the value.
+//! Command to set a property in two steps: choose the name, then enter the value.
 
 use base::aliases::NameKind;
 use i18n::text;
@@ -23,7 +23,7 @@ async fn ask_which(caller: &Caller) -> Result<Form, OpsError> {
     let which = all
         .iter()
         .fold(which, |field, property| field.option(&property.name, &property.name));
-    Ok(Form::new(FormKind::Form).title("Set a system property").field(which))
+    Ok(Form::new(FormKind::Form).title("Set a property").field(which))
 }
 
 async fn ask_value(caller: &Caller, first: &Form) -> Result<Form, OpsError> {

@@ -1,5 +1,7 @@
-//! Creating and deleting chat rooms. XEP-0133 has no commands for this; the first one has the node and the fields of
-//! Openfire, which clients know.
+//! Commands to create and delete rooms.
+//!
+//! XEP-0133 does not cover rooms, so room creation uses Openfire's command node and fields, which clients already
+//! support.
 
 use i18n::text;
 use ops::{
@@ -20,19 +22,19 @@ type Filled = Vec<Form>;
 pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
     let password = |var, label| Field::new(var, FieldKind::TextPrivate).label(label);
     Ok(empty_form("Create a chat room")
-        .instruction("You become its owner, and can change all its settings afterwards.")
+        .instruction("You will own the room and can change its settings later.")
         .field(
             Field::new("roomname", FieldKind::TextSingle)
-                .label("Name: the first part of its address")
+                .label("Name (localpart of the room JID)")
                 .required(),
         )
         .field(
             Field::new("public", FieldKind::Boolean)
-                .label("Show the room in the public list")
+                .label("List the room publicly")
                 .value("1"),
         )
-        .field(password("password", "Password, if it needs one"))
-        .field(password("password-verify", "Password again")))
+        .field(password("password", "Password (optional)"))
+        .field(password("password-verify", "Confirm password")))
 }
 
 pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
@@ -43,7 +45,7 @@ pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, Ops
         })
         .await?;
     let Some(domain) = domains.first() else {
-        return Err(OpsError::Field(text!("{host} has no chat rooms", host = caller.host)));
+        return Err(OpsError::Field(text!("{host} has no chat room service", host = caller.host)));
     };
     let room = CreateRoom {
         jid: format!("{}@{domain}", form.get("roomname").unwrap_or_default().trim()),
@@ -54,8 +56,9 @@ pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, Ops
     Ok(Report::note(format!("{} was created.", room.jid)))
 }
 
-/// The settings in the form.
+/// Maps the submitted form to `muc#roomconfig` values.
 fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
+    // Called only to check that the two passwords match.
     password_of(form)?;
     let password = form.get("password").filter(|password| !password.is_empty());
     let settings = [
@@ -69,10 +72,10 @@ fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
 
 pub(super) async fn ask_deleted(_: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(empty_form("Delete a chat room")
-        .instruction("Its messages and settings are deleted too. This cannot be undone.")
-        .field(Field::new("room", FieldKind::JidSingle).label("Address").required())
+        .instruction("The room's messages and settings will also be deleted. This cannot be undone.")
+        .field(Field::new("room", FieldKind::JidSingle).label("Room JID").required())
         .field(Field::new("reason", FieldKind::TextSingle).label("Reason (shown to occupants)"))
-        .field(Field::new("alternate", FieldKind::JidSingle).label("Address of a replacement room")))
+        .field(Field::new("alternate", FieldKind::JidSingle).label("Replacement room JID")))
 }
 
 pub(super) async fn delete(caller: Caller, filled: Filled) -> Result<Report, OpsError> {

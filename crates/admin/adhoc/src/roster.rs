@@ -1,4 +1,4 @@
-//! XEP-0133 §4.8: the roster of a user.
+//! Command to show a user's roster (XEP-0133 §4.8).
 
 use i18n::text;
 use ops::{
@@ -20,14 +20,15 @@ use super::{
 };
 
 pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
-    Ok(empty_form("Roster of a user").field(accounts("Address")))
+    Ok(empty_form("User roster").field(accounts("JID")))
 }
 
-/// The XEP puts the roster itself into the form. Few clients show it, so a field has it as text, too.
+/// Returns the roster embedded in the form, as the XEP specifies. Few clients render that element, so the roster is
+/// repeated in a text field.
 pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
     let jids = accounts_of(&filled)?;
     let [jid] = jids.as_slice() else {
-        return Err(OpsError::Field(text!("enter one address only")));
+        return Err(OpsError::Field(text!("enter exactly one JID")));
     };
     let request = ListContacts {
         jid: jid.clone(),
@@ -36,10 +37,11 @@ pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     };
     let ContactPage { mut contacts, next } = caller.call(request).await?;
     contacts.retain(|contact| contact.is_listed);
+
     let form = result_form()
         .field(
             Field::new("accountjids", FieldKind::JidMulti)
-                .label("Address")
+                .label("JID")
                 .value(jid),
         )
         .field(
@@ -48,7 +50,7 @@ pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
                 .values_from(contacts.iter().map(line)),
         );
     let roster = Element::new("query", ns::ROSTER).children_from(contacts.iter().map(item));
-    let note = next.map(|_| Note::info(format!("The list has only the first {} contacts.", contacts.len())));
+    let note = next.map(|_| Note::info(format!("Showing only the first {} contacts.", contacts.len())));
     Ok(Report {
         notes: note.into_iter().collect(),
         form: Some(Form {

@@ -1,5 +1,5 @@
-//! State of commands between their steps. Their number and lifetime are limited, and each belongs to the client that
-//! started it.
+//! State of in-progress commands between steps. Entries are bounded in number, expire when idle, and are accessible
+//! only to the client that started the command.
 
 use std::{
     collections::HashMap,
@@ -10,20 +10,18 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
 use protocol::{Jid, StanzaError, xep::commands, xep::data_forms::Form};
 
-/// Maximum number of running commands, far more than administrators use at a time.
+/// Maximum number of in-progress commands, set far above normal administrative use.
 const COMMANDS_MAX: usize = 256;
-/// Maximum number of running commands of one client. A new one replaces the oldest.
+/// Maximum number of in-progress commands per client. Starting another evicts the client's oldest.
 const PER_CLIENT_MAX: usize = 4;
-/// Time after which a command without a new step expires.
 const LIFETIME: Duration = Duration::from_secs(600);
 
-/// The running commands, by their session ids.
+/// In-progress commands, keyed by XEP-0050 session ID.
 #[derive(Default)]
 pub(super) struct Running {
     commands: Mutex<HashMap<String, RunningCommand>>,
 }
 
-/// State of a running command.
 #[derive(Clone)]
 pub(super) struct RunningCommand {
     /// Full JID of the client.
@@ -31,7 +29,7 @@ pub(super) struct RunningCommand {
     pub(super) node: &'static str,
     /// The forms submitted so far.
     pub(super) filled: Vec<Form>,
-    /// Whether the shown form asks for the code of the second factor, which has not been checked yet.
+    /// Whether the current form is the 2FA prompt and no valid code has been submitted yet.
     pub(super) is_code_due: bool,
     touched_at: Instant,
 }
@@ -47,17 +45,18 @@ impl RunningCommand {
         }
     }
 
-    /// Whether every user can start it. Such commands make room first, so that users cannot end those of administrators.
+    /// Returns whether any user may run this command. Such commands are evicted first, so that users cannot displace an
+    /// administrator's command.
     fn is_for_everybody(&self) -> bool {
         crate::table::find(self.node).is_some_and(|command| command.needs == ops::Needs::Account)
     }
 }
 
 impl Running {
-    /// Removes a command to continue it. Only the client that started it can do that, with the same command node.
+    /// Removes and returns a command's state for its next step. `client` and `node` must match the initial request.
     ///
     /// # Errors
-    /// If there is no such command, or it has expired.
+    /// Fails if there is no matching command or it has expired.
     pub(super) fn take(&self, id: &str, client: &Jid, node: &str) -> Result<RunningCommand, StanzaError> {
         self.take_at(id, client, node, Instant::now())
     }
@@ -93,6 +92,7 @@ impl Running {
         if let (PER_CLIENT_MAX.., Some(oldest)) = own(&commands) {
             commands.remove(&oldest);
         }
+
         if commands.len() >= COMMANDS_MAX {
             commands.retain(|_, other| now.duration_since(other.touched_at) <= LIFETIME);
         }
@@ -104,6 +104,7 @@ impl Running {
         {
             commands.remove(&oldest);
         }
+
         commands.insert(
             id,
             RunningCommand {
@@ -113,13 +114,13 @@ impl Running {
         );
     }
 
-    /// Removes the commands of a client that has disconnected.
+    /// Discards a disconnected client's commands.
     pub(super) fn remove_client(&self, client: &Jid) {
         self.commands.lock().retain(|_, command| command.client != *client);
     }
 }
 
-/// A random session id that others cannot guess.
+/// Generates an unguessable command session ID.
 pub(super) fn new_id() -> String {
     URL_SAFE_NO_PAD.encode(base::random::bytes::<16>())
 }
@@ -149,7 +150,7 @@ mod tests {
             );
         }
         assert!(running.take_at("s", &a, "n", now + LIFETIME).is_ok());
-        assert!(running.take_at("s", &a, "n", now).is_err(), "it was taken");
+        assert!(running.take_at("s", &a, "n", now).is_err(), "already taken");
         running.keep_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
         let late = now + LIFETIME + Duration::from_secs(1);
         assert_eq!(running.take_at("s", &a, "n", late).err(), Some(commands::expired()));

@@ -1,4 +1,4 @@
-//! XEP-0133 §4.30, §4.31: restarting and stopping the server that the administrator's client is connected to.
+//! Commands to restart or stop the node that the administrator is connected to (XEP-0133 §4.30, §4.31).
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::{
     table::Report,
 };
 
-/// Delays that the XEP offers, in seconds.
+/// Delay options listed in the XEP.
 const DELAYS_SECS: [u32; 7] = [30, 60, 90, 120, 180, 240, 300];
 
 type Filled = Vec<Form>;
@@ -24,23 +24,23 @@ type Filled = Vec<Form>;
 pub(super) async fn ask_restart(_: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(form(
         "Restart the server",
-        "Before, it hands over its sessions to the other servers of its cluster.",
+        "This node first hands over its sessions to the other cluster nodes.",
     ))
 }
 
 pub(super) async fn ask_stop(_: Caller, _: Filled) -> Result<Form, OpsError> {
     Ok(form(
         "Stop the server",
-        "Before, it hands over its sessions to the other servers of its cluster. Those go on.",
+        "This node first hands over its sessions to the other cluster nodes, which keep running.",
     ))
 }
 
-/// §4.30.
+/// Schedules a restart (§4.30).
 pub(super) async fn restart(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     end(caller, &filled, AfterDrain::Restart).await
 }
 
-/// §4.31.
+/// Schedules a shutdown (§4.31).
 pub(super) async fn stop(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     end(caller, &filled, AfterDrain::Stop).await
 }
@@ -55,7 +55,7 @@ fn form(title: &str, instruction: &str) -> Form {
     empty_form(title)
         .instruction(instruction)
         .field(delay)
-        .field(Field::new("announcement", FieldKind::TextMulti).label("Announcement to the users of this server"))
+        .field(Field::new("announcement", FieldKind::TextMulti).label("Announcement for users on this node"))
 }
 
 async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report, OpsError> {
@@ -68,6 +68,7 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
         AfterDrain::Restart => "restarts",
     };
     let mut report = Report::note(format!("The server {verb} in {secs} seconds."));
+
     if !body.trim().is_empty() {
         let announcement = Announce {
             node: Some(node),
@@ -77,17 +78,18 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
         let reached = caller.call(announcement).await?;
         report.notes.extend(silent(&reached.silent, &reached.node_names));
     }
+
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(secs.into())).await;
         if let Err(error) = end_now(&caller, then).await {
-            tracing::error!(%error, "the server has not stopped, although an administrator has requested it");
+            tracing::error!(%error, "administrator-requested shutdown failed");
         }
     });
     Ok(report)
 }
 
 async fn end_now(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
-    // The number may have changed during the delay.
+    // The node ID may have changed during the delay.
     let node = own_node(caller).await?.to_string();
     match then {
         AfterDrain::Stop => caller.call(DrainNode { node }).await?,
@@ -96,19 +98,18 @@ async fn end_now(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
     Ok(())
 }
 
-/// Node number of this server.
 async fn own_node(caller: &Caller) -> Result<u64, OpsError> {
     let status = caller.call(ShowCluster {}).await?;
     status.node.ok_or(OpsError::NoServer)
 }
 
-/// The chosen delay in seconds.
+/// Parses the selected delay in seconds, defaulting to the shortest.
 fn delay_of(form: &Form) -> Result<u32, OpsError> {
     let Some(text) = form.get("delay").filter(|text| !text.is_empty()) else {
         return Ok(DELAYS_SECS[0]);
     };
     let delay = text.parse::<u32>().ok().filter(|secs| DELAYS_SECS.contains(secs));
-    delay.ok_or_else(|| OpsError::Field(text!("choose one of the delays in the list")))
+    delay.ok_or_else(|| OpsError::Field(text!("choose one of the listed delays")))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Commands of every user: the policy for messages of strangers, and the messages that are held.
+//! Commands that let any user set a policy for messages from strangers and review held messages.
 
 use i18n::{counted, text};
 use ops::{
@@ -11,24 +11,24 @@ use super::{Caller, fields::last, table::Report};
 
 type Filled = Vec<Form>;
 
-/// Value for the policy of the host.
+/// Option value that selects the host's default policy.
 const AS_HOST: &str = "host";
-/// Value for all senders. No address has a space.
+/// Option value that selects all senders. The space prevents a collision with a bare JID.
 const ALL: &str = "all senders";
-/// Maximum length of a message in a form, in characters.
+/// Messages shown in a form are truncated to this many characters.
 const SHOWN_CHARS_MAX: usize = 1_000;
 
 pub(super) async fn ask_policy(caller: Caller, _: Filled) -> Result<Form, OpsError> {
     let info = Held::own(&caller.services, &caller.actor).await?.strangers().await?;
     let field = Field::new("policy", FieldKind::ListSingle)
-        .label("Messages of people who are not your contacts")
+        .label("Messages from anyone who is not a contact")
         .required()
         .value(info.policy.map_or(AS_HOST, StrangerPolicy::as_str))
-        .option(&format!("Default of the server: {}", label(info.host_policy)), AS_HOST);
+        .option(&format!("Server default: {}", label(info.host_policy)), AS_HOST);
     let add = |field: Field, policy: StrangerPolicy| field.option(label(policy), policy.as_str());
     Ok(Form::new(FormKind::Form)
-        .title("Messages of strangers")
-        .instruction("Everybody you have written to counts as a contact. Contact requests always arrive.")
+        .title("Messages from strangers")
+        .instruction("Anyone you have written to counts as a contact. Contact requests are always delivered.")
         .field(StrangerPolicy::ALL.into_iter().fold(field, add)))
 }
 
@@ -39,34 +39,35 @@ pub(super) async fn set_policy(caller: Caller, filled: Filled) -> Result<Report,
     };
     let held = Held::own(&caller.services, &caller.actor).await?;
     held.set_policy(policy).await?;
-    Ok(Report::note("Your choice is saved."))
+    Ok(Report::note("Your choice has been saved."))
 }
 
-/// Asks for a sender, then shows the sender's messages and asks what to do with them.
+/// Prompts for a sender in the first step. The second step shows that sender's messages and prompts for an action.
 pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, OpsError> {
     let held = Held::own(&caller.services, &caller.actor).await?;
     let mut form = Form::new(FormKind::Form).title("Held messages");
     if filled.is_empty() {
         let senders = held.strangers().await?.senders;
         if senders.is_empty() {
-            return Err(OpsError::Refused(text!("no messages are held for you")));
+            return Err(OpsError::Refused(text!("you have no held messages")));
         }
         let mut field = Field::new("sender", FieldKind::ListSingle).label("Sender").required();
         for sender in &senders {
             field = field.option(&format!("{} ({})", sender.jid, sender.messages), &sender.jid);
         }
-        return Ok(form.field(field.option("All senders, without reading", ALL)));
+        return Ok(form.field(field.option("All senders (no preview)", ALL)));
     }
+
     if let Some(sender) = sender(&filled) {
         for message in held.read(sender).await? {
             form = form.field(Field::fixed(&line(&message)));
         }
     }
     let field = Field::new("action", FieldKind::ListSingle)
-        .label("These messages")
+        .label("What to do with these messages")
         .required()
         .value("keep")
-        .option("Keep them held", "keep")
+        .option("Keep holding them", "keep")
         .option("Deliver them", "release")
         .option("Delete them", "discard");
     Ok(form.field(field))
@@ -76,7 +77,7 @@ pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, Ops
     let held = Held::own(&caller.services, &caller.actor).await?;
     let messages = |count: u64| counted(count, "message", "messages");
     Ok(Report::note(match last(&filled)?.get("action") {
-        Some("keep") => "The messages stay held.".to_owned(),
+        Some("keep") => "The messages are still held.".to_owned(),
         Some("discard") => format!("Deleted: {}.", messages(held.discard(sender(&filled)).await?)),
         Some("release") => {
             let released = held.release(sender(&filled)).await?;
@@ -90,16 +91,16 @@ pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, Ops
     }))
 }
 
-/// The sender in the first form; none: all.
+/// Returns the sender selected in the first form, or `None` for all senders.
 fn sender(filled: &[Form]) -> Option<&str> {
     let chosen = filled.first().and_then(|form| form.get("sender"));
     Some(chosen.unwrap_or_default()).filter(|sender| *sender != ALL)
 }
 
-/// A message in one line, as a fixed field needs it (XEP-0004 §3.3).
+/// Formats a message as a single line, as `fixed` fields require (XEP-0004 §3.3).
 fn line(message: &HeldMessage) -> String {
     let text = match (&message.room, &message.body) {
-        (Some(room), _) => format!("Invitation to the room {room}"),
+        (Some(room), _) => format!("Invitation to room {room}"),
         (None, Some(body)) => body.clone(),
         (None, None) => "No readable text".to_owned(),
     };
@@ -114,7 +115,7 @@ fn label(policy: StrangerPolicy) -> &'static str {
         StrangerPolicy::Deliver => "Deliver all",
         StrangerPolicy::HoldRemote => "Hold if from other servers",
         StrangerPolicy::Hold => "Hold all",
-        StrangerPolicy::RefuseRemote => "Refuse if from other servers",
-        StrangerPolicy::Refuse => "Refuse all",
+        StrangerPolicy::RefuseRemote => "Reject if from other servers",
+        StrangerPolicy::Refuse => "Reject all",
     }
 }

@@ -1,4 +1,4 @@
-//! The table of all commands.
+//! Declarations of all ad-hoc commands.
 
 use std::pin::Pin;
 
@@ -27,31 +27,29 @@ use super::{
     greetings, groups, invitations, lists, online, properties, rooms, roster, shutdown, strangers,
 };
 
-/// A command.
 pub(super) struct Command {
-    /// Name in the protocol.
+    /// XEP-0050 node that identifies the command.
     pub(super) node: &'static str,
     /// Name shown to users.
     pub(super) name: &'static str,
-    /// Role that is needed to run it: that of its operation.
+    /// Required permission, taken from the underlying operation.
     pub(super) needs: Needs,
     /// Number of forms to fill in.
     pub(super) steps: usize,
     work: Work,
 }
 
-/// Forms and operation of a command.
 enum Work {
-    /// Functions of its own: for the next form, given the submitted ones, and for the operation.
+    /// Command-specific functions that build the next form and run the operation, given the forms submitted so far.
     Own {
         form: fn(Caller, Vec<Form>) -> BoxFuture<Result<Form, OpsError>>,
         run: fn(Caller, Vec<Form>) -> BoxFuture<Result<Report, OpsError>>,
     },
-    /// One form for several accounts, with this instruction, and an operation for each of them.
+    /// Prompts for a list of accounts, then calls `run` for each.
     EachAccount { instruction: &'static str, run: ForAccount },
 }
 
-/// An operation for one account. Returns a text about its result.
+/// Runs an operation on one account and describes the result.
 type ForAccount =
     for<'a> fn(&'a Caller, &'a str) -> Pin<Box<dyn Future<Output = Result<String, OpsError>> + Send + 'a>>;
 
@@ -87,7 +85,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// A report with one sentence.
+    /// Creates a report with a single informational note.
     pub(super) fn note(text: impl Into<String>) -> Self {
         Self {
             notes: vec![Note::info(text)],
@@ -95,7 +93,7 @@ impl Report {
         }
     }
 
-    /// A report with a result form.
+    /// Creates a report with a result form and no notes.
     pub(super) fn form(form: Form) -> Self {
         Self {
             notes: Vec::new(),
@@ -104,12 +102,12 @@ impl Report {
     }
 }
 
-/// The command with this node.
 pub(super) fn find(node: &str) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.node == node)
 }
 
-/// XEP-0133 §4.6, retracted since version 1.3: refused, because passwords are not stored, only their hashes.
+/// Node for "Get User Password" (XEP-0133 §4.6, retracted in version 1.3). Always rejected, because only password
+/// hashes are stored.
 pub(super) const GET_PASSWORD: &str = "http://jabber.org/protocol/admin#get-user-password";
 
 macro_rules! command {
@@ -127,7 +125,7 @@ macro_rules! command {
     };
 }
 
-/// A command that does the same with each account in its form.
+/// Declares a command that applies the same operation to each submitted account.
 const fn each_account<O: Operation>(
     node: &'static str,
     name: &'static str,
@@ -143,34 +141,33 @@ const fn each_account<O: Operation>(
     }
 }
 
-/// Text of the stream error for a closed session.
+/// Stream error text sent to a session that is being closed.
 const REASON: &str = "closed by an operator";
 
-/// Commands of XEP-0133 in the order of its sections, those of Openfire for groups and rooms, those of XEP-0401, and
-/// those of Hearth.
+/// All commands: XEP-0133 in section order, then Openfire's group and room commands, XEP-0401, and Hearth's own.
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#add-user", "Add a user", AddAccount, 1, accounts::ask_new, accounts::add),
-    each_account::<DeleteAccount>("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data is deleted too. This cannot be undone.",
+    each_account::<DeleteAccount>("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data will also be deleted. This cannot be undone.",
         |by, jid| Box::pin(async move { by.call(DeleteAccount { jid: jid.to_owned() }).await.map(|_| "deleted".to_owned()) })),
-    each_account::<LockAccount>("http://jabber.org/protocol/admin#disable-user", "Lock users", "Their sessions end, and they cannot log in until they are unlocked.",
+    each_account::<LockAccount>("http://jabber.org/protocol/admin#disable-user", "Lock users", "Closes their sessions and prevents them from logging in until unlocked.",
         |by, jid| Box::pin(async move {
             let closed = by.call(LockAccount { jid: jid.to_owned(), ..LockAccount::default() }).await?.closed_sessions;
-            Ok(format!("locked, {}", counted(closed, "session ends", "sessions end")))
+            Ok(format!("locked, {}", counted(closed, "session closed", "sessions closed")))
         })),
-    each_account::<UnlockAccount>("http://jabber.org/protocol/admin#reenable-user", "Unlock users", "They can log in again.",
+    each_account::<UnlockAccount>("http://jabber.org/protocol/admin#reenable-user", "Unlock users", "Allows them to log in again.",
         |by, jid| Box::pin(async move { by.call(UnlockAccount { jid: jid.to_owned() }).await.map(|()| "unlocked".to_owned()) })),
-    each_account::<CloseSessions>("http://jabber.org/protocol/admin#end-user-session", "End sessions of users",
-        "An address with a resource ends one session, an address without one ends all sessions of the user.",
+    each_account::<CloseSessions>("http://jabber.org/protocol/admin#end-user-session", "End user sessions",
+        "A full JID closes one session. A bare JID closes all of the user's sessions.",
         |by, jid| Box::pin(async move {
             let closed = by.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
-            Ok(counted(closed, "session ends", "sessions end"))
+            Ok(counted(closed, "session closed", "sessions closed"))
         })),
     command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::ask_password, accounts::set_password),
-    command!("http://jabber.org/protocol/admin#get-user-roster", "Roster of a user", ListContacts, 1, roster::ask, roster::show),
-    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login of users", ShowAccount, 1, lists::ask_last_login, lists::last_login),
-    command!("http://jabber.org/protocol/admin#user-stats", "Sessions of a user", FilterSessions, 1, online::ask_stats, online::stats),
-    command!("http://jabber.org/protocol/admin#edit-blacklist", "Block list", BlockAll, 1, domains::ask_blocked, domains::set_blocked),
+    command!("http://jabber.org/protocol/admin#get-user-roster", "User roster", ListContacts, 1, roster::ask, roster::show),
+    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login times", ShowAccount, 1, lists::ask_last_login, lists::last_login),
+    command!("http://jabber.org/protocol/admin#user-stats", "User sessions", FilterSessions, 1, online::ask_stats, online::stats),
+    command!("http://jabber.org/protocol/admin#edit-blacklist", "Blocklist", BlockAll, 1, domains::ask_blocked, domains::set_blocked),
     command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", SetProperty, 1, domains::ask_allowed, domains::set_allowed),
     command!("http://jabber.org/protocol/admin#get-registered-users-num", "Number of users", CountAccounts, 0, lists::no_form, lists::registered_count),
     command!("http://jabber.org/protocol/admin#get-disabled-users-num", "Number of locked users", CountLockedAccounts, 0, lists::no_form, lists::disabled_count),
@@ -188,7 +185,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#delete-motd", "Delete the message of the day", UnsetProperty, 0, lists::no_form, greetings::delete_motd),
     command!("http://jabber.org/protocol/admin#set-welcome", "Set the welcome message", SetProperty, 1, greetings::ask_welcome, greetings::set_welcome),
     command!("http://jabber.org/protocol/admin#delete-welcome", "Delete the welcome message", UnsetProperty, 0, lists::no_form, greetings::delete_welcome),
-    command!("http://jabber.org/protocol/admin#edit-admin", "Owners of this server", GrantRole, 1, administrators::ask, administrators::edit),
+    command!("http://jabber.org/protocol/admin#edit-admin", "Server owners", GrantRole, 1, administrators::ask, administrators::edit),
     command!("http://jabber.org/protocol/admin#restart", "Restart the server", RestartNode, 1, shutdown::ask_restart, shutdown::restart),
     command!("http://jabber.org/protocol/admin#shutdown", "Stop the server", DrainNode, 1, shutdown::ask_stop, shutdown::stop),
     command!("http://jabber.org/protocol/admin#add-group-members", "Add members to a group", AddMembers, 1, groups::ask_added, groups::add),
@@ -196,10 +193,10 @@ pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", CreateRoom, 1, rooms::ask_new, rooms::create),
     command!("urn:xmpp:invite#invite", "Invite a contact", InviteContact, 0, lists::no_form, invitations::invite),
     command!("urn:xmpp:invite#create-account", "Invite a new user", CreateInvitation, 1, invitations::ask_new, invitations::make),
-    command!("urn:hearth:commands#strangers", "Messages of strangers", Held, 1, strangers::ask_policy, strangers::set_policy),
+    command!("urn:hearth:commands#strangers", "Messages from strangers", Held, 1, strangers::ask_policy, strangers::set_policy),
     command!("urn:hearth:commands#held", "Held messages", Held, 2, strangers::ask_held, strangers::decide),
     command!("urn:hearth:commands#delete-room", "Delete a chat room", DestroyRoom, 1, rooms::ask_deleted, rooms::delete),
-    command!("urn:hearth:commands#set-property", "Set a system property", SetProperty, 2, properties::ask, properties::set),
+    command!("urn:hearth:commands#set-property", "Set a property", SetProperty, 2, properties::ask, properties::set),
 ];
 
 #[cfg(test)]

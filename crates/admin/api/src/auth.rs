@@ -1,5 +1,5 @@
-//! Authentication by bearer token. Only the API description and the control socket
-//! need no token. Handlers find the caller as an [`Actor`] in the request.
+//! Bearer token authentication. Only the OpenAPI document and the control socket are exempt. Handlers receive the
+//! caller as an [`Actor`] request extension.
 
 use axum::{
     Router,
@@ -17,10 +17,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Api, ListenerScope, middleware, problem::Problem};
 
-/// `Retry-After` for a blocked address, in seconds.
+/// `Retry-After` value for a locked-out IP address.
 const BLOCKED_RETRY_SECS: &str = "3600";
 
-/// Requires a known caller for these routes: by token, or by the control socket.
+/// Requires callers of `routes` to authenticate with a token or connect through the control socket.
 pub(crate) fn require_caller(routes: Router<Api>, api: &Api) -> Router {
     routes
         .layer(from_fn_with_state(api.clone(), authenticate))
@@ -34,15 +34,17 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
             None => Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response(),
         };
     }
+
     let Some(client) = middleware::client(&request) else {
-        return Problem::new(StatusCode::FORBIDDEN, "The address of this client is unknown.").into_response();
+        return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
     let Some(token) = bearer(request.headers()) else {
         return unauthorized(
             HeaderValue::from_static("Bearer realm=\"hearth\""),
-            "Send a token: Authorization: Bearer …",
+            "A token is required: Authorization: Bearer …",
         );
     };
+
     match api.services.token_actor(token, client).await {
         Ok(actor) => run(&api, actor, request, next).await,
         Err(error @ TokenError::Wrong) => {
@@ -65,8 +67,8 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
     }
 }
 
-/// The token of a request (RFC 6750 §2.1). None if there are two `Authorization` headers: a proxy might check the other
-/// one.
+/// Extracts the bearer token (RFC 6750 §2.1). Returns `None` if there are multiple `Authorization` headers, because a
+/// proxy may have checked a different one.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let (value, None) = (values.next()?.to_str().ok()?, values.next()) else {
@@ -81,23 +83,24 @@ fn unauthorized(challenge: HeaderValue, why: &str) -> Response {
     ([(WWW_AUTHENTICATE, challenge)], problem).into_response()
 }
 
-/// Runs the handler.
+/// Runs the handler as `actor`. Mutating requests are buffered and run in a separate task.
 async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Response {
     request.extensions_mut().insert(actor);
     if matches!(*request.method(), Method::GET | Method::HEAD) {
         return next.run(request).await;
     }
+
     let (parts, body) = request.into_parts();
     let most = api.scope.body_bytes_max();
     let Ok(body) = to_bytes(body, most).await else {
-        let why = format!("The body is longer than {most} bytes, or incomplete. Nothing was done.");
+        let why = format!("The request body is incomplete or exceeds {most} bytes. No changes were made.");
         return Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &why).into_response();
     };
     let request = Request::from_parts(parts, Body::from(body));
     run_change(&api.changes, async move { next.run(request).await }).await
 }
 
-/// Runs a change in its own task, so that it is completed and recorded even if the client disconnects.
+/// Runs a mutation in its own task so that it completes and is audited even if the client disconnects.
 pub(crate) async fn run_change(
     changes: &TaskTracker,
     change: impl Future<Output = Response> + Send + 'static,
@@ -106,7 +109,7 @@ pub(crate) async fn run_change(
     done.unwrap_or_else(|_| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }
 
-/// Turns an error message into a sentence: capital letter, full stop.
+/// Capitalizes an error message and appends a period.
 fn sentence(clause: &str) -> String {
     let mut characters = clause.chars();
     let first = characters.next().map(|first| first.to_uppercase().to_string());

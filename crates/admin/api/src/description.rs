@@ -1,4 +1,4 @@
-//! The OpenAPI 3.1 description, generated from the operations and the comments of their types.
+//! Generates the OpenAPI 3.1 document from the operations and their doc comments.
 
 use ops::{
     Success,
@@ -14,12 +14,12 @@ use crate::{
     request::WHOLE_BODY,
 };
 
-const ABOUT: &str = "The functions of the admin console, for programs. Every request needs a token, which an \
-                     owner creates: `Authorization: Bearer …`. Every change is in the audit log, as \"token NAME \
-                     of ADMINISTRATOR\". Lists have pages: for the next page, send the value of `next` as \
-                     `after`. Errors are problem details (RFC 9457).";
+const ABOUT: &str = "Programmatic access to the features of the admin console. Every request requires a token created by an owner: \
+     `Authorization: Bearer …`. Every change is recorded in the audit log as \"token NAME of ADMINISTRATOR\". \
+     Lists are paginated: to fetch the next page, pass the value of `next` as `after`. Errors are returned as \
+     problem details (RFC 9457).";
 
-/// Builds the description of all endpoints.
+/// Builds the OpenAPI document for all endpoints.
 #[must_use]
 pub fn description() -> Value {
     let mut endpoints = Endpoints::new();
@@ -32,16 +32,19 @@ pub fn description() -> Value {
         .map(|(name, schema)| (name, json!(schema)))
         .collect();
     schemas.insert("Problem".to_owned(), json!(Problem::schema()));
+
     let mut paths = json!({});
     for endpoint in &endpoints.all {
         let method = endpoint.route.method.name().to_lowercase();
         paths[endpoint.route.path][&method] = operation(&method, endpoint);
         schemas.extend(body_schema(endpoint));
     }
-    // The types of flattened parts of requests are not in the description.
+
+    // Drop unreferenced schemas, such as types that are only flattened into requests.
     let webhooks = outgoing_requests();
     let text = json!([paths, schemas, webhooks]).to_string();
     schemas.retain(|name, _| text.contains(&reference(name)["$ref"].to_string()));
+
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Hearth", "description": ABOUT, "version": env!("CARGO_PKG_VERSION") },
@@ -53,7 +56,7 @@ pub fn description() -> Value {
     })
 }
 
-/// The requests that the server sends to other programs.
+/// Describes the requests that the server sends to webhooks and policy hooks.
 fn outgoing_requests() -> Value {
     let header = |name: &str| json!({ "name": name, "in": "header", "required": true, "schema": { "type": "string" } });
     let content = |schema: Value| json!({ "application/json": { "schema": schema } });
@@ -61,7 +64,7 @@ fn outgoing_requests() -> Value {
         json!({ "post": {
             "operationId": id,
             "summary": summary,
-            "description": "The request is signed by the scheme of Standard Webhooks.",
+            "description": "Requests are signed according to the Standard Webhooks specification.",
             "security": [],
             "parameters": (["webhook-id", "webhook-timestamp", "webhook-signature"].map(header)),
             "requestBody": { "required": true, "content": content(body) },
@@ -71,14 +74,14 @@ fn outgoing_requests() -> Value {
     let events = json!({ "type": "array", "items": reference("Event") });
     let batch = json!({ "type": "object", "required": ["events"], "properties": { "events": events } });
     let taken =
-        json!({ "2XX": { "description": "The events have arrived. After any other status they are sent again." } });
+        json!({ "2XX": { "description": "The events were received. Any other status causes a retry." } });
     let answers = json!({
         "200": { "description": "The decision.", "content": content(reference("HookAnswer")) },
         "204": { "description": "The action is allowed." },
     });
     json!({
-        "events": post("webhook", "Events for a webhook.", json!({ "oneOf": [batch, reference("Event")] }), taken),
-        "question": post("hook", "A question to a hook.", reference("HookQuestion"), answers),
+        "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, reference("Event")] }), taken),
+        "question": post("hook", "A decision request sent to a policy hook.", reference("HookQuestion"), answers),
     })
 }
 
@@ -90,6 +93,7 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
         "summary": summary,
         "responses": responses(endpoint),
     });
+
     let field = |name| endpoint.request.fields.iter().find(|field| field.name == name);
     let in_path = route
         .path_fields()
@@ -98,13 +102,14 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
     let parameters: Vec<Value> = in_path
         .chain(endpoint.query_fields().map(|field| parameter(field, "query")))
         .chain(route.header.map(|(name, field)| {
-            let description = format!("In place of `{field}`.");
+            let description = format!("Overrides `{field}`.");
             json!({ "name": name, "in": "header", "description": description, "required": false, "schema": { "type": "string" } })
         }))
         .collect();
     if !parameters.is_empty() {
         operation["parameters"] = parameters.into();
     }
+
     let local = if route.is_local && !more.contains(ONLY_LOCAL) {
         format!("{ONLY_LOCAL}. ")
     } else {
@@ -123,10 +128,11 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
     operation
 }
 
-/// The description of a request that is not allowed over the network says this.
+/// Notice prepended to the description of a local-only operation, unless its doc comment already contains this text.
 const ONLY_LOCAL: &str = "Only for the command line on the server";
 
-/// A name such as `get_accounts_jid`. OpenAPI requires unique names, and some operations share theirs.
+/// Derives an ID such as `get_accounts_jid` from the route. OpenAPI requires unique IDs, and operation names are not
+/// unique.
 fn operation_id(method: &str, path: &str) -> String {
     let words = path.split(|sign: char| !sign.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
@@ -135,12 +141,12 @@ fn operation_id(method: &str, path: &str) -> String {
 
 fn parameter(field: &Field, place: &str) -> Value {
     let mut schema = field.schema.clone();
-    // A parameter is left out, and never null.
+    // An optional parameter is omitted rather than null.
     if let Some(kind) = field.kind() {
         schema["type"] = kind.into();
     }
     let mut description = take_description(&mut schema);
-    // An enum is wrapped, together with null or with the comment of its field.
+    // Unwrap enum schemas, which are nested alongside `null` or the field's description.
     if let Some(mut parts) = ["allOf", "oneOf"]
         .iter()
         .find_map(|key| schema[key].as_array().cloned())
@@ -157,7 +163,7 @@ fn take_description(schema: &mut Value) -> Option<Value> {
     schema.as_object_mut()?.remove("description")
 }
 
-/// Name and schema of a body that consists of fields of the request.
+/// Returns the name and schema of a body assembled from individual request fields.
 fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
     let (name, fields) = (endpoint.route.body?.schema, endpoint.body_fields());
     if fields.clone().any(|field| field.name == WHOLE_BODY) {
@@ -181,7 +187,7 @@ fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
 fn responses(endpoint: &Endpoint) -> Value {
     let response = |description: &str, media_type: &str, schema: Value| json!({ "description": description, "content": { media_type: { "schema": schema } } });
     let mut responses =
-        json!({ "default": response("The error, and what to do.", problem::MEDIA_TYPE, reference("Problem")) });
+        json!({ "default": response("Describes the error and how to resolve it.", problem::MEDIA_TYPE, reference("Problem")) });
     let statuses: &[&str] = match (&endpoint.content, endpoint.route.success) {
         (Content::None, _) => &["204"],
         (_, Success::Done) => &["200"],
@@ -217,9 +223,9 @@ mod tests {
             let operation = &api["paths"][path][endpoint.route.method.name().to_lowercase()];
             assert!(
                 path.starts_with('/'),
-                "an operation in the table has no route: {operation}"
+                "declared operation has no route: {operation}"
             );
-            assert!(ids.insert(operation["operationId"].clone()), "{path} is there twice");
+            assert!(ids.insert(operation["operationId"].clone()), "duplicate route {path}");
             assert!(
                 operation["summary"].as_str().is_some_and(|text| text.ends_with('.')),
                 "{path}"
@@ -233,7 +239,7 @@ mod tests {
             assert_eq!(
                 in_path.count(),
                 path.matches('{').count(),
-                "{path} has a part that is no field of its request"
+                "{path} has a parameter with no matching request field"
             );
         }
     }
@@ -254,7 +260,7 @@ mod tests {
             let name = reference.split('"').next().unwrap_or_default();
             assert!(
                 json["components"]["schemas"].get(name).is_some(),
-                "{name} is not described"
+                "missing schema for {name}"
             );
         }
     }

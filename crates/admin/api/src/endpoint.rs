@@ -1,4 +1,4 @@
-//! The adapter that makes an endpoint of each operation that has a route.
+//! Adapts each routed operation to an HTTP endpoint.
 
 use std::collections::BTreeMap;
 
@@ -34,11 +34,11 @@ pub fn declare(table: &mut impl Table) {
     certificates::declare(table);
 }
 
-/// An operation in the REST API.
+/// A type-erased operation exposed through the REST API.
 pub struct Endpoint {
     /// Method and path.
     pub route: Route,
-    /// The role that the caller needs.
+    /// Permission required to call the endpoint.
     pub needs: Needs,
     pub(crate) effects: &'static [Effect],
     pub(crate) request: RequestSchema,
@@ -55,7 +55,7 @@ pub(crate) enum Content {
     File(&'static str),
 }
 
-/// Schemas by their names.
+/// Schemas keyed by name.
 pub(crate) type Schemas = BTreeMap<String, RefOr<Schema>>;
 
 /// All endpoints, and the schemas that they refer to.
@@ -72,13 +72,13 @@ impl Endpoints {
         endpoints
     }
 
-    /// Notes the schema of `T`, and those of the types in it.
+    /// Registers the schema for `T` and all types it references.
     pub(crate) fn add_schema<T: ToSchema>(&mut self) {
         let schema = self.schema_of::<T>();
         self.schemas.insert(T::name().into_owned(), schema);
     }
 
-    /// Notes the schemas of the types that `T` contains, and returns its own.
+    /// Registers the schemas that `T` references, and returns the schema for `T` itself.
     fn schema_of<T: ToSchema>(&mut self) -> RefOr<Schema> {
         let mut contained = Vec::new();
         T::schemas(&mut contained);
@@ -130,7 +130,7 @@ impl Table for Endpoints {
 }
 
 impl Content {
-    /// Adds the media type to a successful response.
+    /// Sets the content headers on a successful response.
     pub(crate) fn label(&self, mut response: Response) -> Response {
         let media_type = match self {
             Self::None => return response,
@@ -138,7 +138,7 @@ impl Content {
             Self::File(media_type) => media_type,
         };
         if media_type == "text/event-stream" {
-            // Otherwise nginx holds the events back.
+            // Stop nginx from buffering the events.
             response
                 .headers_mut()
                 .insert("x-accel-buffering", HeaderValue::from_static("no"));
@@ -150,7 +150,7 @@ impl Content {
     }
 }
 
-/// Whether a result has no content, as `()`.
+/// Returns whether `T` carries no data, like `()`.
 const fn is_empty<T>() -> bool {
     size_of::<T>() == 0
 }
@@ -160,7 +160,7 @@ fn respond<T: Serialize>(route: Route, output: &T) -> Result<Response, Problem> 
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let json = serde_json::to_vec(output).map_err(|error| {
-        tracing::error!(%error, "could not serialize a response");
+        tracing::error!(%error, "failed to serialize response");
         Problem::failed(StatusCode::INTERNAL_SERVER_ERROR)
     })?;
     Ok(with_status(route.success, json))

@@ -1,27 +1,26 @@
-//! The fields of a request, from the schema of its type.
+//! Request field metadata, derived from the request type's schema.
 
 use serde_json::{Value, json};
 use utoipa::openapi::{RefOr, Schema};
 
 use crate::endpoint::Schemas;
 
-/// The comment and the fields of a request.
+/// A request type's doc comment and fields.
 #[derive(Default)]
 pub(crate) struct RequestSchema {
     pub(crate) comment: String,
     pub(crate) fields: Vec<Field>,
 }
 
-/// A field of a request.
 pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) is_required: bool,
-    /// Its JSON schema, with its comment.
+    /// JSON schema, including the field's doc comment.
     pub(crate) schema: Value,
 }
 
 impl RequestSchema {
-    /// Reads the schema of a struct. `schemas` has those of its flattened parts.
+    /// Collects a struct's fields, resolving flattened structs through `schemas`.
     pub(crate) fn of(schema: &RefOr<Schema>, schemas: &Schemas) -> Self {
         let mut request = Self {
             comment: json!(schema)["description"].as_str().unwrap_or_default().to_owned(),
@@ -40,25 +39,25 @@ impl RequestSchema {
                     schema: json!(schema),
                 }));
             }
-            // The flattened parts come first in the schema, but last in the structs.
+            // Flattened fields come first in the schema but are declared last, so reverse the order.
             RefOr::T(Schema::AllOf(all)) => all.items.iter().rev().for_each(|part| self.add_fields(part, schemas)),
             RefOr::Ref(reference) => {
                 let name = reference.ref_location.rsplit('/').next().unwrap_or_default();
                 self.add_fields(&schemas[name], schemas);
             }
-            RefOr::T(_) => unreachable!("a request is a struct"),
+            RefOr::T(_) => unreachable!("request types are always structs"),
         }
     }
 }
 
 impl Field {
-    /// The JSON type, such as `integer`. Of a field that may be null, the other one.
+    /// Returns the JSON type, such as `integer`. For a nullable field, this is the non-null type.
     pub(crate) fn kind(&self) -> Option<&str> {
         let kind = &self.schema["type"];
         kind.as_str().or_else(|| kind[0].as_str())
     }
 
-    /// Converts the text in a path or a query to the field's type.
+    /// Parses a path or query parameter according to the field's type.
     pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
         let parsed = match (self.kind(), self.schema["format"].as_str()) {
             (Some("boolean"), _) => return text.parse::<bool>().map(Value::from).map_err(|error| error.to_string()),

@@ -1,25 +1,20 @@
-//! REST API for administration: one adapter over the table of operations in `ops`, which have their routes, their roles
-//! and their types. Over the network, every route needs a token. The command line uses the same routes over the control
-//! socket, without a token.
+//! Administration REST API.
 //!
-//! The API returns no HTML and ignores cookies. So another website cannot use a browser's console login to call it
-//! (CSRF).
+//! The API is a generic adapter over the operations in `ops`, each of which declares its route, required role and
+//! types. Network clients authenticate with a token. The CLI calls the same routes over the control socket without one.
 //!
-//! It is separate from `console`, which has pages, forms and cookies but no JSON. Of Hearth's crates, both use only
-//! `ops`.
+//! The API never returns HTML and ignores cookies, so another site cannot call it using a browser's console login
+//! (CSRF). Pages, forms and cookies belong to the separate `console` crate, which is also built on `ops`.
 //!
-//! | subject | module |
-//! |---|---|
-//! | the adapter: an endpoint for each operation, and its response | `endpoint` |
-//! | the routes of the endpoints | `routes` |
-//! | the caller, who is known before any route | `auth` |
-//! | response headers, allowed networks, timeout | `middleware` |
-//! | the fields of a request; reading them from path, query and body | `fields`; `request` |
-//! | errors (RFC 9457) | `problem` |
-//! | the paths of Openfire's plugin REST API | `openfire/` |
-//! | the secret addresses of rooms, on the listener for browsers | `room_webhooks` |
-//! | the OpenAPI description | `description` |
-//! | the API for commands, without a listener; addresses of their requests | `local`; `url` |
+//! - `endpoint`, `routes`: adapt operations to HTTP handlers and mount them.
+//! - `auth`: authenticates the caller before any handler runs.
+//! - `middleware`: response headers, network allowlist and timeout.
+//! - `fields`, `request`: describe request fields and parse them from the path, query and body.
+//! - `problem`: error responses (RFC 9457).
+//! - `openfire`: compatibility with Openfire's REST API plugin.
+//! - `room_webhooks`: secret room URLs, served on the public HTTP listener.
+//! - `description`: the OpenAPI document.
+//! - `local`, `url`: in-process access and URL construction for the CLI.
 
 mod aliases;
 mod auth;
@@ -50,21 +45,21 @@ pub use room_webhooks::room_webhook_router;
 pub use routes::{PUBLIC, table};
 pub use url::{path_of, query_of};
 
-/// Clients that a listener accepts.
+/// Determines which clients a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerScope {
-    /// Only clients on this machine: without TLS, tokens must not cross the network.
+    /// Local clients only, because tokens must not cross the network without TLS.
     ThisMachine,
     /// Clients on any machine.
     Anywhere,
-    /// Users of this machine who could change the server's files themselves. The caller of [`LocalApi`] has checked
-    /// this, and names the user of each request. No token is needed.
+    /// Local OS users who already have write access to the server's files. No token is needed: the caller of
+    /// [`LocalApi`] verifies that access and identifies the user for each request.
     ControlSocket,
 }
 
 impl ListenerScope {
-    /// Maximum size of a request body in bytes. Over the network it is enough for the longest property value with every
-    /// character escaped; on the control socket, for the largest document that can be imported.
+    /// Returns the request body limit in bytes. The network limit fits the longest property value with every character
+    /// escaped. The control socket limit fits the largest importable document.
     pub(crate) fn body_bytes_max(self) -> usize {
         match self {
             Self::ThisMachine | Self::Anywhere => 256 * 1024,
@@ -72,8 +67,10 @@ impl ListenerScope {
         }
     }
 
-    /// Longer than any route needs; the slowest ones wait for other nodes or for the database. The command line has its
-    /// own timeout, and none while no server runs: its process then does the work itself.
+    /// Returns a timeout long enough for the slowest routes, which wait on peers or the database.
+    ///
+    /// The control socket has no timeout. The CLI applies its own, except when no server is running and it does the
+    /// work in-process.
     pub(crate) fn request_timeout(self) -> Duration {
         match self {
             Self::ThisMachine | Self::Anywhere => Duration::from_secs(20),
@@ -82,20 +79,22 @@ impl ListenerScope {
     }
 }
 
-/// State shared by all handlers. Keep it small: each route has several copies.
+/// State shared by all handlers. Keep this small, as it is cloned several times per route.
 #[derive(Clone)]
 pub(crate) struct Api {
     services: Arc<Services>,
     scope: ListenerScope,
-    /// Changes in progress.
+    /// In-flight mutating requests.
     changes: TaskTracker,
 }
 
 /// Path prefix of [`router`].
 pub const PREFIX: &str = "/api";
 
-/// Builds the API's router, to be nested at [`PREFIX`]. A change is a task of `changes`, because it goes on when its
-/// client disconnects. Wait for these tasks before the database closes.
+/// Builds the API router, to be nested at [`PREFIX`].
+///
+/// Mutating requests are spawned on `changes` so that they complete even if the client disconnects. Wait for those
+/// tasks before closing the database.
 pub fn router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
     let api = Api {
         services,
@@ -109,7 +108,8 @@ pub fn router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTrack
 /// Path prefix of [`openfire_router`].
 pub const OPENFIRE_PREFIX: &str = "/plugins";
 
-/// Like [`router`], for the paths of Openfire. They refuse all requests unless `openfire_api.enabled` is set.
+/// Builds the Openfire-compatible counterpart of [`router`], which rejects all requests unless `openfire_api.enabled`
+/// is set.
 pub fn openfire_router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
     let api = Api {
         services,

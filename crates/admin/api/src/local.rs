@@ -1,4 +1,4 @@
-//! The API for users of this machine, who need no token: over the control socket, or in a command's own process.
+//! Tokenless API access for local OS users, either over the control socket or inside the CLI process.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use tokio_util::task::TaskTracker;
 
 use crate::{ListenerScope, PREFIX, Services, router};
 
-/// The API without a listener. Its caller knows who sends each request.
+/// The API as an in-process service. The caller is responsible for authenticating each request.
 #[derive(Clone)]
 pub struct LocalApi(TowerToHyperService<Router>);
 
 impl LocalApi {
-    /// Creates the API. `changes` is used as by [`router`].
+    /// Creates the service. See [`router`] for the purpose of `changes`.
     #[must_use]
     pub fn new(services: Arc<Services>, changes: &TaskTracker) -> Self {
         let api = router(services, ListenerScope::ControlSocket, changes);
         Self(TowerToHyperService::new(Router::new().nest(PREFIX, api)))
     }
 
-    /// Responds to a request of a user of this machine. Errors are responses, too.
+    /// Handles a request on behalf of `actor`. Failures are returned as error responses.
     pub async fn respond<B>(&self, actor: Actor, request: Request<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,

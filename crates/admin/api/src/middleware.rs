@@ -15,7 +15,6 @@ use axum::{
 
 use crate::{Api, ListenerScope, problem::Problem};
 
-/// Adds the middleware to these routes.
 pub(crate) fn wrap(routes: Router, api: &Api) -> Router {
     routes.layer(from_fn_with_state(api.clone(), handle))
 }
@@ -32,6 +31,7 @@ async fn handle(State(api): State<Api>, request: Request, next: Next) -> Respons
     response
 }
 
+/// Returns the error response if the request's method or source is not allowed.
 fn rejection(api: &Api, request: &Request) -> Option<Problem> {
     const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::DELETE];
     if !METHODS.contains(request.method()) {
@@ -40,12 +40,13 @@ fn rejection(api: &Api, request: &Request) -> Option<Problem> {
     if api.scope == ListenerScope::ControlSocket {
         return None;
     }
+
     let Some(client) = client(request) else {
         return Some(Problem::new(
             StatusCode::FORBIDDEN,
-            "This request came through a proxy that is not listed, or that does not name your address. Run on the \
-             server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For \
-             or Forwarded, not both.",
+            "This request came through a proxy that is untrusted or did not forward your IP address. Run on the \
+             server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For or \
+             Forwarded, not both.",
         ));
     };
     if !api
@@ -55,28 +56,29 @@ fn rejection(api: &Api, request: &Request) -> Option<Problem> {
     {
         return Some(Problem::new(
             StatusCode::FORBIDDEN,
-            "Your network may not use this API. To allow it, run on the server: hearth property set \
+            "Your network is not allowed to use this API. To allow it, run on the server: hearth property set \
              console.allowed <networks>",
         ));
     }
+
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let is_local = peer.is_some_and(|ConnectInfo(peer)| peer.ip().to_canonical().is_loopback());
     (api.scope == ListenerScope::ThisMachine && !is_local).then(|| {
         Problem::new(
             StatusCode::FORBIDDEN,
-            "Without encryption, only programs on the server's own machine may use the API. Use its HTTPS address \
-             (admin.tls_listen), or a tunnel to this one.",
+            "Without TLS, the API accepts only clients on the same machine. Use the HTTPS listener \
+             (admin.tls_listen), or connect through a tunnel.",
         )
     })
 }
 
-/// The client's address, also behind a proxy. `None`: a proxy does not say whose request it is.
+/// Returns the client's IP address, resolved through proxies, or `None` if a proxy did not identify the client.
 pub(crate) fn client(request: &Request) -> Option<IpAddr> {
     let client = request.extensions().get::<ConnectInfo<IpAddr>>();
     client.map(|ConnectInfo(address)| *address)
 }
 
-/// Prevents browsers from caching, framing or interpreting responses.
+/// Prevents browsers from caching, framing or MIME-sniffing responses.
 fn set_security_headers(headers: &mut HeaderMap) {
     for (name, value) in [
         (CACHE_CONTROL, "no-store"),

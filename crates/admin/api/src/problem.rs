@@ -1,4 +1,4 @@
-//! Errors as problem details (RFC 9457), for programs and for people who read their output.
+//! Error responses as machine- and human-readable problem details (RFC 9457).
 
 use axum::{
     http::{
@@ -11,40 +11,39 @@ use ops::OpsError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Reason why a request failed. Nothing was changed unless `detail` says so.
+/// Describes why a request failed. No changes were made unless `detail` says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// The kind of problem, for programs. It stays the same in all versions.
+    /// Machine-readable problem type, stable across versions.
     #[schema(example = "urn:hearth:problem:no-account")]
     pub r#type: String,
-    /// The kind of problem, for people.
+    /// Human-readable summary of the problem type.
     #[schema(example = "Not Found")]
     pub title: String,
-    /// The HTTP status.
+    /// HTTP status code.
     #[schema(example = 404)]
     pub status: u16,
-    /// The error in this request, and what to do.
+    /// Explanation of the error and how to resolve it.
     #[schema(example = "there is no account alice@example.org")]
     pub detail: String,
-    /// The wrong field of the body, path or query, if there is one.
+    /// The invalid body field, path parameter or query parameter, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
 }
 
-/// Prefix of all types.
 const TYPE_PREFIX: &str = "urn:hearth:problem:";
 
-/// The media type of problems (RFC 9457 §3).
+/// Media type for problem details (RFC 9457 §3).
 pub(crate) const MEDIA_TYPE: &str = "application/problem+json";
 
 impl Problem {
-    /// Whether the problem is of this type, given without its prefix: `no-account`.
+    /// Returns whether the problem has the given type. Pass `kind` without the URN prefix, as in `no-account`.
     #[must_use]
     pub fn is(&self, kind: &str) -> bool {
         self.r#type.strip_prefix(TYPE_PREFIX) == Some(kind)
     }
 
-    /// A problem whose type is derived from the HTTP status.
+    /// Creates a problem whose type is derived from the HTTP status.
     pub(crate) fn new(status: StatusCode, detail: &str) -> Self {
         let title = status.canonical_reason().unwrap_or("Problem");
         Self::with_type(&title.to_ascii_lowercase().replace(' ', "-"), status, detail)
@@ -60,7 +59,7 @@ impl Problem {
         }
     }
 
-    /// Sets the field that is wrong.
+    /// Attributes the problem to a request field.
     pub(crate) fn at(self, field: &str) -> Self {
         Self {
             field: Some(field.to_owned()),
@@ -68,25 +67,25 @@ impl Problem {
         }
     }
 
-    /// No route has this path (404).
+    /// Creates the 404 response for an unknown path.
     pub(crate) fn not_found() -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
-            "There is nothing at this address. /api/v1/openapi.json lists all routes.",
+            "No endpoint exists at this path. See /api/v1/openapi.json for all routes.",
         )
     }
 
-    /// The path exists, but not with this method (405).
+    /// Creates the 405 response for a known path requested with an unsupported method.
     pub(crate) fn method_not_allowed() -> Self {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
-            "This address does not support this method. /api/v1/openapi.json lists those that it supports.",
+            "This endpoint does not support this method. See /api/v1/openapi.json for the supported methods.",
         )
     }
 
-    /// An error of the server; details are in its log.
+    /// Creates a generic server error that refers to the log for details.
     pub(crate) fn failed(status: StatusCode) -> Self {
-        Self::new(status, "The request failed or took too long. See the server's log.")
+        Self::new(status, "The request failed or timed out. See the server log for details.")
     }
 }
 
@@ -100,8 +99,10 @@ impl From<OpsError> for Problem {
             ),
             OpsError::Malformed { field, .. } => (Self::new(StatusCode::BAD_REQUEST, &detail), (*field).to_owned()),
             OpsError::Values(wrong) => {
-                let name = wrong.keys().next().filter(|_| wrong.len() == 1);
-                let field = name.map_or_else(|| "values".to_owned(), |name| format!("values.{name}"));
+                let field = match wrong.keys().next() {
+                Some(name) if wrong.len() == 1 => format!("values.{name}"),
+                _ => "values".to_owned(),
+                };
                 (Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail), field)
             }
             OpsError::Certificate(refusal) => {
@@ -120,7 +121,7 @@ impl From<OpsError> for Problem {
     }
 }
 
-/// Type, HTTP status and wrong field for an error of `ops`.
+/// Maps an operation error to its problem type, HTTP status and offending field.
 fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>) {
     use StatusCode as Status;
     match error {
@@ -199,7 +200,7 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let json = serde_json::to_vec(&self).expect("texts and a number are always JSON");
+        let json = serde_json::to_vec(&self).expect("strings and integers always serialize");
         let retry = (self.is("too-fast") || self.is("try-later")).then_some([(RETRY_AFTER, "1")]);
         (status, retry, [(CONTENT_TYPE, MEDIA_TYPE)], json).into_response()
     }

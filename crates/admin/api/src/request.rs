@@ -1,4 +1,4 @@
-//! Reads the request of an operation from path, query and body. Errors name the wrong field.
+//! Parses an operation's request from the path, query and body. Errors identify the offending field.
 
 use std::collections::HashSet;
 use std::fmt::{self, Display};
@@ -13,21 +13,20 @@ use serde_json::{Map, Value};
 
 use crate::{endpoint::Endpoint, fields::Field, problem::Problem};
 
-/// Names and values of the fields of a request. A name may come twice: [`parse`] refuses that.
+/// Request fields as name-value pairs. May contain duplicates, which [`parse`] rejects.
 pub(crate) type Values = Vec<(String, Value)>;
 
-/// The field that is the whole body, if a request has it.
+/// A request field with this name receives the entire body.
 pub(crate) const WHOLE_BODY: &str = "body";
 
 impl Endpoint {
-    /// The fields in the query.
+    /// Returns the fields passed in the query string, which are those in neither the path nor the body.
     pub(crate) fn query_fields(&self) -> impl Iterator<Item = &Field> + Clone {
         let is_in_path = |field: &Field| self.route.path_fields().any(|name| name == field.name);
         let fields = self.request.fields.iter();
         fields.filter(move |field| !is_in_path(field) && !self.route.has_in_body(&field.name))
     }
 
-    /// The fields in the body.
     pub(crate) fn body_fields(&self) -> impl Iterator<Item = &Field> + Clone {
         self.request
             .fields
@@ -35,7 +34,7 @@ impl Endpoint {
             .filter(|field| self.route.has_in_body(&field.name))
     }
 
-    /// Reads the parameters of the path.
+    /// Parses the path parameters.
     pub(crate) fn read_path<'a>(
         &self,
         parameters: impl Iterator<Item = (&'a str, &'a str)>,
@@ -45,32 +44,36 @@ impl Endpoint {
             .collect()
     }
 
-    /// Reads the query. A request without such fields ignores it.
+    /// Parses the query string. Endpoints without query fields ignore it.
     pub(crate) fn read_query(&self, query: &str) -> Result<Values, Problem> {
-        let pairs = form_urlencoded::parse(query.as_bytes()).filter(|_| self.query_fields().next().is_some());
-        pairs
+        if self.query_fields().next().is_none() {
+        return Ok(Vec::new());
+        }
+        form_urlencoded::parse(query.as_bytes())
             .map(|(name, text)| read_text("query", self.query_fields(), &name, &text))
             .collect()
     }
 
-    /// Reads the body. A request without such fields ignores it.
+    /// Parses the JSON body. Endpoints that take no body ignore it.
     pub(crate) fn read_body(&self, headers: &HeaderMap, bytes: &[u8]) -> Result<Values, Problem> {
         if self.route.body.is_none_or(|body| body.is_optional && bytes.is_empty()) {
             return Ok(Vec::new());
         }
         if !is_json(headers) {
-            let why = "The body must be JSON, and say so: Content-Type: application/json. Nothing was done.";
+            let why = "The body must be JSON, sent with Content-Type: application/json. No changes were made.";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
         }
+
         let mut json = serde_json::Deserializer::from_slice(bytes);
         json.deserialize_map(NoDuplicates)
             .map_err(|error| unreadable("body", error))?;
         json.end().map_err(|error| {
             Problem::new(
                 StatusCode::BAD_REQUEST,
-                &format!("After the JSON, there is more in the body: {error}."),
+                &format!("Unexpected data after the JSON body: {error}."),
             )
         })?;
+
         let members: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| unreadable("body", error))?;
         if self.body_fields().any(|field| field.name == WHOLE_BODY) {
             return Ok(vec![(WHOLE_BODY.to_owned(), members.into())]);
@@ -82,7 +85,7 @@ impl Endpoint {
     }
 }
 
-/// Makes the request of an operation from the values of its fields.
+/// Deserializes an operation from its field values.
 pub(crate) fn parse<O: Operation + DeserializeOwned>(values: Values) -> Result<O, Problem> {
     let fields = MapDeserializer::<_, serde_json::Error>::new(values.into_iter());
     serde_path_to_error::deserialize(fields).map_err(|error| wrong_value(O::ROUTE, &error))
@@ -91,7 +94,7 @@ pub(crate) fn parse<O: Operation + DeserializeOwned>(values: Values) -> Result<O
 fn wrong_value(route: ops::Route, error: &serde_path_to_error::Error<serde_json::Error>) -> Problem {
     let path = error.path().to_string();
     let problem = unreadable(if route.has_in_body(&path) { "body" } else { "query" }, error.inner());
-    // There is no field if the whole value is wrong.
+    // An error at the root cannot be attributed to a field.
     match path.strip_prefix("body.").unwrap_or(&path) {
         "." | WHOLE_BODY => problem,
         field => problem.at(field),
@@ -127,7 +130,7 @@ fn find_field<'a>(
 }
 
 fn unreadable(part: &str, why: impl Display) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, &format!("The {part} cannot be read: {why}."))
+    Problem::new(StatusCode::BAD_REQUEST, &format!("Failed to parse the {part}: {why}."))
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
@@ -136,7 +139,7 @@ fn is_json(headers: &HeaderMap) -> bool {
     essence.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// Refuses JSON in which an object has a member twice. A [`Value`] would keep the last one without a word.
+/// Visitor that rejects duplicate object keys, for which [`Value`] would silently keep the last.
 struct NoDuplicates;
 
 impl<'de> DeserializeSeed<'de> for NoDuplicates {

@@ -1,4 +1,5 @@
-//! The secret addresses of rooms. They take the format of Slack's incoming webhooks, which most tools can send.
+//! Incoming room webhooks: secret URLs that post to a room. They accept Slack's incoming webhook format, which most
+//! tools support.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ use crate::{auth::run_change, middleware, problem::Problem};
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Builds the route of all rooms' webhooks. It needs no token. `changes` is used as by [`router`](crate::router).
+/// Builds the router for incoming room webhooks, which need no token. See [`router`](crate::router) for the purpose of
+/// `changes`.
 pub fn room_webhook_router(services: Arc<Services>, changes: &TaskTracker) -> Router {
     let route = Router::new().route(&format!("{ROOM_WEBHOOK_PATH}{{secret}}"), post(handle));
     route.with_state((services, changes.clone()))
@@ -33,28 +35,29 @@ async fn handle(
     request: Request,
 ) -> Response {
     let Some(client) = middleware::client(&request) else {
-        return Problem::new(StatusCode::FORBIDDEN, "The address of this client is unknown.").into_response();
+        return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
     let Ok(body) = to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
         return Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            "The body is longer than 64 KiB, or incomplete.",
+            "The request body is incomplete or exceeds 64 KiB.",
         )
         .into_response();
     };
     let Some(text) = read(&body) else {
-        return Problem::new(StatusCode::BAD_REQUEST, r#"Send JSON with a text: {"text": "Hello"}"#).into_response();
+        return Problem::new(StatusCode::BAD_REQUEST, r#"Expected JSON with a text field: {"text": "Hello"}"#).into_response();
     };
+
     let post = async move {
         let posted = match services.admit_room_webhook(&secret, client).await {
             Ok(grant) => services.call(&Actor::server(), PostToRoom { grant, text }).await,
             Err(error) => Err(error),
         };
         match posted {
-            // Tools compare the body with Slack's.
+            // Some tools expect Slack's exact response body.
             Ok(()) => "ok".into_response(),
             Err(OpsError::NoIntegration(_)) => {
-                Problem::new(StatusCode::NOT_FOUND, "No room has this address.").into_response()
+                Problem::new(StatusCode::NOT_FOUND, "No room webhook has this URL.").into_response()
             }
             Err(error) if error.is_unavailable() => Problem::failed(StatusCode::SERVICE_UNAVAILABLE).into_response(),
             Err(error) => Problem::from(error).into_response(),
@@ -63,7 +66,8 @@ async fn handle(
     run_change(&changes, post).await
 }
 
-/// The text of a request: JSON, or a form with the JSON in the field `payload`. Tools often name the wrong type.
+/// Extracts the message text from a JSON body, or from JSON in a form's `payload` field. Tries both, because tools
+/// often send the wrong `Content-Type`.
 fn read(body: &[u8]) -> Option<String> {
     let in_form = || serde_json::from_str(&form_urlencoded::parse(body).find(|(name, _)| name == "payload")?.1).ok();
     let message: Value = serde_json::from_slice(body).ok().or_else(in_form)?;
@@ -72,7 +76,7 @@ fn read(body: &[u8]) -> Option<String> {
     Some(plain(&lines.join("\n"))).filter(|text| !text.trim().is_empty())
 }
 
-/// Adds the texts of a message, an attachment, a block or a field, in the order in which Slack shows them.
+/// Appends the text of a message, attachment, block or field, in Slack's display order.
 fn add_lines(part: &Value, lines: &mut Vec<String>) {
     let (before, text) = (lines.len(), |name: &str| {
         part[name].as_str().filter(|text| !text.is_empty())
@@ -83,7 +87,7 @@ fn add_lines(part: &Value, lines: &mut Vec<String>) {
     lines.extend((!title.is_empty()).then(|| title.join(": ")));
     let before_blocks = lines.len();
     parts("blocks").for_each(|block| add_lines(block, lines));
-    // With blocks, the text is only their summary.
+    // When blocks are present, `text` only summarizes them.
     if lines.len() == before_blocks {
         lines.extend(text("text").or(part["text"]["text"].as_str()).map(str::to_owned));
     }
@@ -97,7 +101,7 @@ fn add_lines(part: &Value, lines: &mut Vec<String>) {
     }
 }
 
-/// Writes Slack's `<address|label>` and its three entities as plain text.
+/// Converts Slack's `<target|label>` markup and its three HTML entities to plain text.
 fn plain(markup: &str) -> String {
     let mut parts = markup.split('<');
     let mut text = parts.next().unwrap_or_default().to_owned();

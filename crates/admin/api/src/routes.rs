@@ -1,4 +1,4 @@
-//! The routes of all endpoints.
+//! Mounts the endpoints on a router and dispatches their requests.
 
 use std::sync::Arc;
 
@@ -22,18 +22,19 @@ use crate::{
     problem::Problem,
 };
 
-/// Path of this API version below [`crate::PREFIX`].
+/// Version prefix, relative to [`crate::PREFIX`].
 const BASE: &str = "/v1";
-/// Path of the API description. It needs no token, because it is the same on every server of this version.
+/// Path of the OpenAPI document. No token is required, because the document is identical on every server of this
+/// version.
 pub const PUBLIC: &str = "/openapi.json";
 
-/// All endpoints that need a known caller.
+/// Returns all endpoints that require authentication.
 #[must_use]
 pub fn table() -> Vec<Endpoint> {
     Endpoints::new().all
 }
 
-/// Router for all endpoints of the table.
+/// Builds the router for authenticated endpoints, including their deprecated paths.
 pub(crate) fn protected() -> Router<Api> {
     let router = table().into_iter().fold(Router::new(), |mut router, endpoint| {
         let method = match endpoint.route.method {
@@ -60,7 +61,7 @@ pub(crate) fn protected() -> Router<Api> {
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
 }
 
-/// Router for the route that needs no token.
+/// Builds the unauthenticated router, which serves only the OpenAPI document.
 pub(crate) fn public() -> Router {
     let describe = async || ([(CONTENT_TYPE, "application/json")], description().to_string());
     Router::new()
@@ -85,15 +86,17 @@ async fn handle(
     let (mut parts, body) = request.into_parts();
     let actor = parts.extensions.remove::<Actor>();
     let actor = actor.ok_or_else(|| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR))?;
-    // The operation checks its role, too. But nothing is read for a caller who lacks it.
+
+    // The operation also checks the role, but checking early avoids parsing input from unauthorized callers.
     if !endpoint.needs.allows(actor.role()) {
-        let why = format!("{actor} ({}) may not do this.", actor.role());
+        let why = format!("{actor} ({}) is not allowed to do this.", actor.role());
         return Err(Problem::new(StatusCode::FORBIDDEN, &why));
     }
     if endpoint.route.is_local && !matches!(actor, Actor::Local { .. }) {
-        let why = format!("{actor} may not do this over the network. Use the command `hearth` on the server.");
+        let why = format!("{actor} is not allowed to do this over the network. Run the `hearth` command on the server.");
         return Err(Problem::new(StatusCode::FORBIDDEN, &why));
     }
+
     let path = RawPathParams::from_request_parts(&mut parts, &()).await;
     let path = path.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "The path is not percent-encoded UTF-8."))?;
     let mut values = endpoint.read_path(path.iter())?;
@@ -109,6 +112,7 @@ async fn handle(
         values.push((field.to_owned(), String::from_utf8_lossy(value.as_bytes()).into()));
     }
     used_aliases.extend(aliases::resolve(endpoint.route, &mut values)?);
+
     Ok(endpoint
         .content
         .label((endpoint.run)(&api.services, &actor, values).await?))

@@ -1,8 +1,9 @@
-//! Addresses of requests.
+//! Builds request URLs.
 
 use serde_json::Value;
 
-/// Fills the names in braces of a route's path with these fields: `/rooms/{room}`. `None` if one of them is empty.
+/// Expands a route template such as `/rooms/{room}` with values from `fields`. Returns `None` if a value is missing or
+/// empty.
 #[must_use]
 pub fn path_of(path: &str, fields: &Value) -> Option<String> {
     let fill = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
@@ -18,7 +19,7 @@ pub fn path_of(path: &str, fields: &Value) -> Option<String> {
     Some(format!("/api/v1{}", parts?.join("/")))
 }
 
-/// Query string of a URL, with its question mark. It is empty if all fields are null.
+/// Encodes the non-null fields as a query string with a leading `?`. Returns an empty string if there are none.
 pub fn query_of<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
     let pairs = fields.filter_map(|(name, value)| Some((name, text_of(value)?)));
     match form_urlencoded::Serializer::new(String::new())

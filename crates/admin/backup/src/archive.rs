@@ -1,7 +1,7 @@
-//! Format of a backup: a tar archive (POSIX ustar), compressed with gzip. `tar -tzf` lists it.
+//! The backup file format: a gzip-compressed POSIX ustar archive, which `tar -tzf` can list.
 //!
-//! Its entries are small, so that neither side ever has much of it in memory. The last one has a hash of all others. It
-//! shows whether the archive is complete and undamaged.
+//! Entries are kept small to bound memory use in both reader and writer. The final entry holds a hash of all preceding
+//! ones, which detects truncation and corruption.
 //!
 //! The reader uses [`Header`] rather than [`tar::Archive`], which skips the padding that the hash covers. Links, sparse
 //! files and GNU or PAX extensions are never interpreted, so they cannot bypass the size limits.
@@ -24,47 +24,45 @@ use tokio::{sync::mpsc, time::timeout};
 
 use crate::{BackupInfo, INFO, Parts};
 
-/// Size of a header. Contents are padded to a multiple of it.
+/// Tar block size. A header takes one block, and content is padded to a block boundary.
 const BLOCK: usize = 512;
-/// Name of the last entry.
+/// Name of the final checksum entry.
 const END: &str = "sha256";
-/// Longest name of an entry.
 const NAME_BYTES_MAX: usize = 100;
-/// Largest content of an entry. A part of a table has about 1 MiB, and at most one long row more.
+/// Maximum entry size. A table chunk is about 1 MiB, plus at most one large row.
 const CONTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Time in which the next part of an archive must arrive.
+/// Maximum wait for the next chunk of a streamed archive.
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Writes an archive.
+/// Encodes entries and computes the archive checksum.
 pub(super) struct ArchiveWriter {
     hash: Sha256,
     /// Modification time of all entries.
     modified: Timestamp,
 }
 
-/// Reads an archive.
+/// Decodes entries and verifies the archive checksum.
 pub(super) struct ArchiveReader<R = File> {
     source: MultiGzDecoder<R>,
     hash: Sha256,
 }
 
-/// An entry of an archive.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) name: String,
     pub(super) content: Vec<u8>,
 }
 
-/// Reason why an archive cannot be read.
+/// An error while reading an archive.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The file cannot be read.
     Io(io::Error),
-    /// The file is something else.
+    /// The file is not a Hearth backup.
     Other,
-    /// The file ends too early.
+    /// The file is truncated.
     Incomplete,
-    /// The contents have changed.
+    /// The contents are malformed or do not match the checksum.
     Damaged,
 }
 
@@ -76,7 +74,7 @@ impl ArchiveWriter {
         }
     }
 
-    /// Returns the bytes of an entry. Fails unless `name` is a relative path of at most 100 bytes.
+    /// Encodes and compresses an entry. Fails unless `name` is a relative path of at most 100 bytes.
     pub(super) fn entry(&mut self, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
         if name.len() > NAME_BYTES_MAX {
             return Err(io::ErrorKind::InvalidFilename.into());
@@ -99,7 +97,7 @@ impl ArchiveWriter {
         Ok(compressed(&bytes))
     }
 
-    /// Returns the last bytes.
+    /// Returns the checksum entry and the end-of-archive marker.
     pub(super) fn end(mut self) -> Vec<u8> {
         let hash: [u8; 32] = self.hash.clone().finalize().into();
         let mut bytes = self
@@ -111,7 +109,7 @@ impl ArchiveWriter {
     }
 }
 
-/// Compresses a part. Parts after each other are one valid gzip file (RFC 1952 §2.2).
+/// Compresses `bytes` into one gzip member. Concatenated members form a valid gzip file (RFC 1952 §2.2).
 fn compressed(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).expect("writing to a vector does not fail");
@@ -119,7 +117,7 @@ fn compressed(bytes: &[u8]) -> Vec<u8> {
 }
 
 impl ArchiveReader {
-    /// Reads the file from its beginning.
+    /// Creates a reader positioned at the start of `file`.
     pub(super) fn new(file: &File) -> Result<Self, ArchiveError> {
         let mut file = file.try_clone().map_err(ArchiveError::Io)?;
         io::Seek::rewind(&mut file).map_err(ArchiveError::Io)?;
@@ -135,13 +133,14 @@ impl<R: Read> ArchiveReader<R> {
         }
     }
 
-    /// Returns the next entry; `None` at the end of an archive that is complete and undamaged.
+    /// Returns the next entry, or `None` once the final checksum has been verified.
     pub(super) fn next_entry(&mut self) -> Result<Option<Entry>, ArchiveError> {
         let mut header = Header::new_old();
         self.source.read_exact(header.as_mut_bytes()).map_err(describe)?;
         let (name, length) = parse_header(&header).ok_or(ArchiveError::Damaged)?;
         let mut content = vec![0; length.next_multiple_of(BLOCK)];
         self.source.read_exact(&mut content).map_err(describe)?;
+
         if name == END {
             let hash: [u8; 32] = self.hash.clone().finalize().into();
             let is_undamaged = content.starts_with(HEXLOWER.encode(&hash).as_bytes());
@@ -151,6 +150,7 @@ impl<R: Read> ArchiveReader<R> {
                 Err(ArchiveError::Damaged)
             };
         }
+
         self.hash.update(header.as_bytes());
         self.hash.update(&content);
         content.truncate(length);
@@ -158,17 +158,17 @@ impl<R: Read> ArchiveReader<R> {
     }
 }
 
-/// The entries of an archive that arrives in parts. Another thread decompresses it, one entry ahead.
+/// Async reader for a streamed archive. A blocking thread decompresses one entry ahead.
 pub(super) struct Entries(mpsc::Receiver<Result<Option<Entry>, ArchiveError>>);
 
-/// The parts of an archive, for a thread that may block.
+/// Adapts a channel of chunks to a blocking `Read`.
 struct Arriving {
     parts: mpsc::Receiver<io::Result<Vec<u8>>>,
     part: io::Cursor<Vec<u8>>,
 }
 
 impl Entries {
-    /// Begins to read. Returns the facts in the first entry, too.
+    /// Starts decoding, and returns the backup metadata and a reader for the remaining entries.
     pub(super) async fn open(mut parts: Parts) -> Result<(BackupInfo, Self), ArchiveError> {
         let ((to_thread, arriving), (from_thread, entries)) = (mpsc::channel(1), mpsc::channel(1));
         tokio::spawn(async move {
@@ -184,6 +184,7 @@ impl Entries {
                 }
             }
         });
+
         tokio::task::spawn_blocking(move || {
             let mut reader = ArchiveReader::of(Arriving {
                 parts: arriving,
@@ -197,12 +198,13 @@ impl Entries {
                 }
             }
         });
+
         let mut entries = Self(entries);
         let first = entries.next().await?.filter(|entry| entry.name == INFO);
         Ok((first.ok_or(ArchiveError::Other)?.parse()?, entries))
     }
 
-    /// Like [`ArchiveReader::next_entry`].
+    /// Async equivalent of [`ArchiveReader::next_entry`].
     pub(super) async fn next(&mut self) -> Result<Option<Entry>, ArchiveError> {
         self.0.recv().await.unwrap_or(Err(ArchiveError::Incomplete))
     }
@@ -225,7 +227,7 @@ impl Entry {
         serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Damaged)
     }
 
-    /// The table or file of which this is a part, if its name has this beginning.
+    /// Returns the table name or file ID that this chunk belongs to, if the entry name starts with `folder`.
     pub(super) fn part_of(&self, folder: &str) -> Option<&str> {
         Some(self.name.strip_prefix(folder)?.split_once('/')?.0)
     }
@@ -235,8 +237,8 @@ impl Translatable for ArchiveError {
     fn text(&self) -> Text {
         match self {
             Self::Io(error) => Text::untranslated(error),
-            Self::Other => text!("this is not a backup of Hearth"),
-            Self::Incomplete => text!("the backup is not complete: it ends too early"),
+            Self::Other => text!("this is not a Hearth backup"),
+            Self::Incomplete => text!("the backup is incomplete: unexpected end of file"),
             Self::Damaged => text!("the backup is damaged"),
         }
     }
@@ -278,7 +280,7 @@ mod tests {
         bytes
     }
 
-    /// Reads an archive to its end. Returns the names and lengths of its entries.
+    /// Reads a whole archive and returns each entry's name and length.
     fn read(bytes: &[u8]) -> Result<Vec<(String, usize)>, ArchiveError> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
@@ -306,7 +308,7 @@ mod tests {
         for position in (0..complete.len() - 100).step_by(complete.len() / 25) {
             let mut changed = complete.clone();
             changed[position] ^= 0x10;
-            // A few bits of gzip's headers have no meaning.
+            // Some gzip header bits are ignored, so flipping them is harmless.
             if let Ok(entries) = read(&changed) {
                 assert_eq!(entries, read(&complete).unwrap(), "{position}");
             }

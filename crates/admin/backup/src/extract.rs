@@ -1,4 +1,4 @@
-//! One account or room of a backup, in a temporary SQLite database. The backup is read once, entry by entry.
+//! Extracts one account or room from a backup into a temporary SQLite database, in a single streaming pass.
 
 use std::{
     fs::DirBuilder,
@@ -23,20 +23,20 @@ use crate::{
     archive::{Entries, Entry},
 };
 
-/// The data of one account or room in a backup that is complete and undamaged. Dropping it deletes its files.
+/// One account's or room's data from a verified backup. The temporary files are deleted on drop.
 pub struct Extracted {
-    /// A database with the tables of this version. It may lack the account or room.
+    /// Temporary database with the current schema. The account or room is absent if the backup did not contain it.
     pub storage: Storage,
-    /// Facts about the backup.
+    /// Metadata of the source backup.
     pub info: BackupInfo,
     directory: TempDir,
 }
 
 impl Keeper {
-    /// Reads a backup to its end, and keeps the data of one account or room.
+    /// Reads an entire backup, keeping only the data for `subject`.
     ///
     /// # Errors
-    /// If the backup is damaged or from a newer version, or the data directory has no room.
+    /// Fails if the backup is damaged or from a newer version, or the data directory is out of space.
     #[crate::boxed]
     pub async fn extract(&self, parts: Parts, subject: ExtractOf) -> Result<Extracted, Text> {
         let work = self.work_directory();
@@ -49,7 +49,8 @@ impl Keeper {
         let mut extract = Extract::begin(&options, &info.tables, subject)
             .await
             .map_err(Text::untranslated)?;
-        // The tables come before the contents of files.
+
+        // Table entries precede file entries.
         let mut next = entries.next().await.map_err(|error| error.text())?;
         while let Some(entry) = next.as_ref().filter(|entry| entry.part_of(FILES).is_none()) {
             if let Some(table) = entry.part_of(TABLES) {
@@ -58,6 +59,7 @@ impl Keeper {
             next = entries.next().await.map_err(|error| error.text())?;
         }
         extract.finish().await.map_err(Text::untranslated)?;
+
         let storage = Storage::open(&options).await.map_err(Text::untranslated)?;
         let extracted = Extracted {
             storage,
@@ -75,7 +77,7 @@ impl Keeper {
         self.parts.data_dir.join("restore.tmp")
     }
 
-    /// Deletes what a restore has left that was interrupted.
+    /// Deletes temporary files left by an interrupted restore.
     pub(crate) async fn delete_work_files(&self) -> Result<(), StorageError> {
         let (storage, work) = (&self.parts.storage, self.work_directory());
         if !work.exists() {
@@ -85,14 +87,14 @@ impl Keeper {
         if restores.iter().all(|restore| restore.busy_until < now)
             && let Err(error) = fs::remove_dir_all(&work).await
         {
-            tracing::warn!(%error, directory = %work.display(), "could not delete the temporary files of a restore");
+            tracing::warn!(%error, directory = %work.display(), "failed to delete temporary restore files");
         }
         Ok(())
     }
 }
 
 impl Extracted {
-    /// Keeps a part of a file, if that belongs to the account.
+    /// Saves a chunk of an uploaded file if the file belongs to the extracted account.
     async fn keep_content(&self, entry: &Entry) -> Result<(), StoreError> {
         if let Some(id) = entry.part_of(FILES)
             && self.storage.files().get(id).await?.is_some()
@@ -105,10 +107,10 @@ impl Extracted {
         Ok(())
     }
 
-    /// Reads the content of an uploaded file; `None` if the backup does not have it.
+    /// Streams an uploaded file, or returns `None` if its content is not in the backup.
     ///
     /// # Errors
-    /// If a temporary file cannot be read.
+    /// Fails if a temporary file cannot be read.
     #[crate::boxed]
     pub async fn content(&self, file: &StoredFile) -> Result<Option<Content>, StoreError> {
         match file.place {
@@ -133,7 +135,7 @@ impl Extracted {
     }
 }
 
-/// An id from a backup never becomes a path.
+/// Returns the temporary path for a file. The ID comes from the backup, so it is hashed to prevent path traversal.
 fn content_path(directory: &Path, id: &str) -> PathBuf {
     directory.join(HEXLOWER.encode(&Sha256::digest(id)))
 }

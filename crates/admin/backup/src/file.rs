@@ -1,4 +1,4 @@
-//! Writing a backup to a file.
+//! Saves a backup to a file atomically.
 
 use std::{
     fmt::Display,
@@ -14,11 +14,11 @@ use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
 };
 
-/// Writes a backup to a new file that only its owner can read. The file gets its name when it is complete. Returns its
-/// size.
+/// Writes a backup to a new file readable only by its owner, and returns the size in bytes. The file appears at `path`
+/// only once it is complete.
 ///
 /// # Errors
-/// If a part cannot be read or written.
+/// Fails if a chunk cannot be read or written.
 pub async fn save_backup<P, E>(parts: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
 where
     P: AsRef<[u8]> + Send,
@@ -45,13 +45,13 @@ where
 }
 
 pub(crate) fn not_written(path: &Path, error: &io::Error) -> Text {
-    text!("the backup {file} was not written: {error}", file = path.display())
+    text!("failed to write backup {file}: {error}", file = path.display())
 }
 
-/// End of the name of a file that is not complete yet.
+/// File name suffix used while a backup is being written.
 pub(crate) const DRAFT_END: &str = ".part";
 
-/// Name of the file while it is written. What is left of a backup that was broken off is deleted.
+/// Temporary path of a backup in progress. The file is deleted on drop, which cleans up aborted backups.
 struct Draft(PathBuf);
 
 impl Draft {
@@ -64,7 +64,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // A complete backup has another name by now.
+        // A completed backup has already been renamed, so this fails harmlessly.
         let _ = fs::remove_file(&self.0);
     }
 }
@@ -74,7 +74,7 @@ where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
-    // Never an existing file: it could be a link that another user has put there.
+    // Never open an existing file, which could be a link planted by another user.
     let _ = fs::remove_file(path);
     let mut options = OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);
@@ -84,10 +84,10 @@ where
     Ok(bytes)
 }
 
-/// Writes all parts of a download. Returns their size.
+/// Copies a download stream to a writer, and returns the number of bytes written.
 ///
 /// # Errors
-/// If a part cannot be read or written.
+/// Fails if a chunk cannot be read or written.
 pub async fn copy_download<P, E>(
     parts: impl Stream<Item = Result<P, E>> + Send,
     to: &mut (impl AsyncWrite + Unpin + Send),

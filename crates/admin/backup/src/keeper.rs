@@ -1,4 +1,7 @@
-//! The backups that the servers keep. The database lists them, so every server knows all of them.
+//! Management of stored backups. The backup list is in the database, so every node sees all backups.
+//!
+//! A node that is writing or verifying a backup holds a lease on its record (`busy_until`) and renews it periodically.
+//! If the lease expires, the work is considered interrupted.
 
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
@@ -18,45 +21,45 @@ use crate::{
     place::{file_name, files_in, missing, path, time_in},
 };
 
-/// Makes, checks and deletes backups. Clones share everything.
+/// Creates, verifies and deletes backups. Clones share the same state.
 #[derive(Clone)]
 pub struct Keeper {
     pub(crate) parts: Arc<KeeperParts>,
-    /// Notified when an administrator's backup or check has ended.
+    /// Notified when a manual backup or verification finishes.
     pub(crate) changed: Arc<Notify>,
 }
 
 /// Dependencies of a [`Keeper`].
 pub struct KeeperParts {
-    /// The database.
+    /// Database that holds the backup list.
     pub storage: Storage,
-    /// The client for S3.
+    /// Provides the S3 client.
     pub files: Files,
-    /// The settings.
+    /// Current values of the `backup.*` properties.
     pub settings: Live<BackupSettings>,
-    /// The data directory.
+    /// Parent of the default backup directory and of temporary restore files.
     pub data_dir: PathBuf,
-    /// Name of this server.
+    /// This node's name, recorded with each backup it creates.
     pub server: String,
 }
 
-/// A server that makes backups.
+/// A node that can produce backups.
 pub trait Source: Send + Sync {
-    /// Whether this server makes the backups of its cluster.
+    /// Returns whether this node is the leader, and thus responsible for scheduled backups.
     fn is_senior(&self) -> bool;
 
-    /// The parts of a new backup, which the audit log records.
+    /// Streams a new backup and records it in the audit log.
     fn backup(&self, with_files: bool) -> BoxFuture<'_, Result<Parts, Text>>;
 }
 
-/// The parts of a backup. After an error, it is not complete.
+/// A backup as a stream of chunks. An error means that the backup is incomplete.
 pub type Parts = BoxStream<'static, Result<Vec<u8>, Text>>;
 
-/// Time after which work counts as interrupted, unless its server renews the mark.
+/// Work is considered interrupted if its node does not renew the lease within this time.
 const BUSY_TIME: Duration = Duration::from_secs(60);
 
 impl Keeper {
-    /// Creates it from its parts.
+    /// Creates a manager without performing any I/O.
     #[must_use]
     pub fn new(parts: KeeperParts) -> Self {
         Self {
@@ -65,25 +68,26 @@ impl Keeper {
         }
     }
 
-    /// The current settings.
+    /// Returns a snapshot of the current settings.
     #[must_use]
     pub fn settings(&self) -> Arc<BackupSettings> {
         self.parts.settings.load_full()
     }
 
-    /// Adds a new backup to the list. [`Keeper::make`] does the work.
+    /// Registers a new backup as running. Pass the record to [`Keeper::make`] to write it.
     ///
     /// # Errors
-    /// If another one is being made, or the database fails.
+    /// Fails if another backup is in progress, or on a database error.
     #[crate::boxed]
     pub async fn begin(&self, is_scheduled: bool) -> Result<BackupRecord, CopyError> {
         let storage = &self.parts.storage;
         let list = BackupList::read(storage).await?;
-        let running = || CopyError::Other(text!("a backup is being made already: wait for it"));
+        let running = || CopyError::Other(text!("a backup is already in progress: wait for it to finish"));
         if list.newest(&State::Running).is_some() {
             return Err(running());
         }
-        // Names have whole seconds.
+
+        // File names have one-second resolution, so advance the time until the name is unique.
         let mut started_at = list.now;
         while list.records.iter().any(|record| record.name == file_name(started_at)) {
             started_at += Duration::from_secs(1);
@@ -104,10 +108,10 @@ impl Keeper {
         }
     }
 
-    /// Writes a backup, reads it back, and stores the result in the list. Returns its entry.
+    /// Writes a backup, verifies it by reading it back, and returns the updated record.
     ///
     /// # Errors
-    /// If the result cannot be stored. A backup that has failed is no error.
+    /// Fails only if the outcome cannot be saved. A failed backup is reported in the record.
     #[crate::boxed]
     pub async fn make(&self, mut record: BackupRecord, source: &dyn Source) -> Result<BackupRecord, StorageError> {
         let (storage, name) = (&self.parts.storage, record.name.clone());
@@ -122,25 +126,25 @@ impl Keeper {
         self.end(record, checked).await
     }
 
-    /// Marks a backup as being checked. [`Keeper::check`] does the work.
+    /// Marks a backup as being verified. Pass the record to [`Keeper::check`] to verify it.
     ///
     /// # Errors
-    /// If a server works on it already, or the database fails.
+    /// Fails if a node is already working on the backup, or on a database error.
     #[crate::boxed]
     pub async fn begin_check(&self, mut record: BackupRecord) -> Result<BackupRecord, CopyError> {
         let storage = &self.parts.storage;
         if is_busy(&record, storage.now()) {
-            return Err(CopyError::Other(text!("this backup is being checked already")));
+            return Err(CopyError::Other(text!("this backup is already being verified")));
         }
         record.busy_until = Some(busy_until(storage));
         storage.backups().update(&record).await?;
         Ok(record)
     }
 
-    /// Reads a backup to its end, and stores the result in the list. Returns its entry.
+    /// Verifies a backup by reading it in full, and returns the updated record.
     ///
     /// # Errors
-    /// If the result cannot be stored. A damaged backup is no error.
+    /// Fails only if the outcome cannot be saved. A damaged backup is reported in the record.
     #[crate::boxed]
     pub async fn check(
         &self,
@@ -148,25 +152,27 @@ impl Keeper {
         parts: Result<Parts, Text>,
     ) -> Result<BackupRecord, StorageError> {
         let storage = &self.parts.storage;
-        // A server or bucket that does not answer says nothing about the backup.
+        // An unreachable node or bucket does not mean that the backup is damaged.
         if let Some(why) = parts.as_ref().err().filter(|why| **why != missing()) {
-            tracing::warn!(backup = record.name, "could not check a backup: {why}");
+            tracing::warn!(backup = record.name, "failed to verify backup: {why}");
             record.busy_until = None;
             storage.backups().update(&record).await?;
             return Ok(record);
         }
+
         let work = async { read_to_end(parts?).await };
         let checked = while_renewing(work, || storage.backups().renew(&record.name, busy_until(storage))).await;
         self.end(record, checked).await
     }
 
-    /// Stores the result of reading a backup: whether it has the uploaded files, or the failure.
+    /// Saves the verification result and releases the lease. On success, `checked` says whether uploaded files are
+    /// included.
     async fn end(&self, mut record: BackupRecord, checked: Result<bool, Text>) -> Result<BackupRecord, StorageError> {
         (record.busy_until, record.failure) = (None, None);
         match checked {
             Ok(has_files) => (record.has_files, record.checked_at) = (has_files, Some(self.parts.storage.now())),
             Err(why) => {
-                tracing::error!(backup = record.name, "a backup has failed: {why}");
+                tracing::error!(backup = record.name, "backup failed: {why}");
                 record.failure = Some(why);
             }
         }
@@ -174,38 +180,40 @@ impl Keeper {
         Ok(record)
     }
 
-    /// Has the job look at the list now: it deletes old backups, and updates the warning.
+    /// Wakes the backup job so that it prunes old backups and refreshes the health warning.
     pub fn wake_job(&self) {
         self.changed.notify_one();
     }
 
-    /// Makes the list agree with this server's directory. Adds backups that it lacks, such as those of an earlier
-    /// version, and marks those whose file is gone.
+    /// Reconciles the backup list with this node's directory. Adds unlisted backups, such as those from an earlier
+    /// version, and flags records whose file is missing.
     pub(crate) async fn compare_with_directory(&self) -> Result<(), StorageError> {
         let (backups, directory) = (self.parts.storage.backups(), self.directory());
-        // The list first: a backup is in it before it has a file.
+        // Read the list first, because a backup's record is created before its file.
         let list = BackupList::read(&self.parts.storage).await?;
         let own = list.records.iter().filter(|record| record.server == self.parts.server);
         let own: Vec<_> = own
             .filter_map(|record| Some((record.name.clone(), path(record)?)))
             .collect();
         let place = directory.display().to_string();
-        // A mounted directory may hang.
+
+        // I/O on a mounted directory can hang, so keep it off the async workers.
         let look = tokio::task::spawn_blocking(move || {
             let gone = own
                 .into_iter()
                 .filter(|(_, path)| matches!(path.try_exists(), Ok(false)));
             let gone: Vec<String> = gone.map(|(name, _)| name).collect();
-            // If it cannot be read, the next backup reports that.
+            // An unreadable directory is reported by the next backup.
             (gone, files_in(&directory).unwrap_or_default())
         });
         let (gone, files) = look.await.unwrap_or_default();
+
         for record in list.records.iter().filter(|record| gone.contains(&record.name)) {
             if matches!(State::of(record, list.now), State::Good | State::Unchecked) {
                 tracing::warn!(
                     backup = record.name,
                     place = record.place,
-                    "the file of a backup is missing"
+                    "backup file is missing"
                 );
                 let failure = Some(missing());
                 backups
@@ -216,6 +224,7 @@ impl Keeper {
                     .await?;
             }
         }
+
         for (name, bytes) in files {
             let Some(started_at) = time_in(&name) else { continue };
             let known = list.records.iter().find(|record| record.name == name);
@@ -237,13 +246,14 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the backups that are no longer kept, as far as this server can reach them. Returns their number.
+    /// Deletes the expired backups that this node can reach, and returns how many were deleted.
     pub(crate) async fn delete_expired(&self, is_senior: bool) -> Result<u64, CopyError> {
         let storage = &self.parts.storage;
-        // Rotation goes by date, and a clock jump makes an extra backup due.
+        // Retention is date-based, and a clock jump triggers an extra backup, so prune only when the clock is trusted.
         if storage.clock().status() != ClockStatus::Trusted {
             return Ok(0);
         }
+
         let (list, mut deleted) = (BackupList::read(storage).await?, 0);
         for record in list.expired(&self.settings()) {
             let is_own = record.server == self.parts.server;
@@ -251,9 +261,10 @@ impl Keeper {
                 continue;
             }
             let is_gone = match self.delete(record).await {
-                // A failed attempt has hardly ever left a file.
+                // Failed attempts rarely leave a file, so ignore the result.
                 _ if record.bytes.is_none() => true,
-                // Another server deletes its own files. One that was removed finds them again if it comes back.
+                // Each node deletes its own files. The leader drops the records of a removed node, which rediscovers
+                // its files if it rejoins.
                 Ok(false) if !is_own => {
                     let servers = storage.cluster().servers().await?;
                     is_senior && servers.iter().all(|server| server.name != record.server)
@@ -270,7 +281,8 @@ impl Keeper {
     }
 }
 
-/// Checks that a backup is complete, undamaged and has the right key. Returns whether it has the uploaded files.
+/// Verifies that a backup is complete and intact and contains the right key. Returns whether it includes uploaded
+/// files.
 async fn read_to_end(parts: Parts) -> Result<bool, Text> {
     let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
     let mut key = BackupKey::default();
@@ -281,13 +293,13 @@ async fn read_to_end(parts: Parts) -> Result<bool, Text> {
     Ok(info.has_files)
 }
 
-/// The time until which work that begins now counts as running.
+/// Returns the expiry time for a lease taken or renewed now.
 #[must_use]
 pub fn busy_until(storage: &Storage) -> Timestamp {
     storage.now() + BUSY_TIME
 }
 
-/// Does long work, and meanwhile calls `renew` often enough for [`busy_until`].
+/// Runs `work` while calling `renew` often enough to keep a [`busy_until`] lease alive.
 pub async fn while_renewing<T, F>(work: impl Future<Output = T>, renew: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<(), StorageError>>,
@@ -296,7 +308,7 @@ where
         loop {
             tokio::time::sleep(BUSY_TIME / 4).await;
             if let Err(error) = renew().await {
-                tracing::debug!(%error, "could not mark the work on a backup as running");
+                tracing::debug!(%error, "failed to renew backup lease");
             }
         }
     });

@@ -47,7 +47,7 @@ impl BackupKey {
         }
     }
 
-    /// Returns the key for the backup's data, from the backup or else from this server.
+    /// Returns the key for the backup's data, preferring the included key and falling back to this node's keys.
     pub(crate) fn resolve(&self, local: &KeyFile) -> Result<Option<SecretKey>, Text> {
         match self.verify() {
             Ok(()) => Ok(self.included.clone()),

@@ -1,17 +1,15 @@
-//! Backups of everything that a deployment needs: the database, the key for secrets, certificates, uploaded files.
+//! Backup and restore of a whole deployment: database, encryption key, certificates and uploaded files.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | making a backup while servers run | `write`; saving it under its name: `file` |
-//! | backups that the servers keep: making and checking one | `keeper`; in a directory or a bucket: `place` |
-//! | their states, the next one, and those that are no longer kept | `list` |
-//! | the job that makes and deletes them; its settings | `schedule`; `settings` |
-//! | one account or room of a backup | `extract` |
-//! | reading a backup; the restore | `restore` |
-//! | the key for secrets and the certificates of this server | `local_files` |
-//! | whether the key in a backup matches its data | `key` |
-//! | operations, including the restore of one account or room | `operations/` |
-//! | format of the file | here, and `archive` |
+//! - `archive`: the file format. Entry names are defined in the crate root.
+//! - `write`, `file`: create an online backup and save it atomically.
+//! - `keeper`, `place`: create and verify stored backups, in a directory or an S3 bucket.
+//! - `list`: backup states, due time and retention.
+//! - `schedule`, `settings`: the scheduled job and its properties.
+//! - `restore`: full offline restore.
+//! - `extract`: reads a single account or room from a backup.
+//! - `local_files`: this node's encryption key and certificates.
+//! - `key`: checks that a backup's key matches its data.
+//! - `operations`: administrative operations, including account and room restores.
 
 mod archive;
 mod extract;
@@ -29,7 +27,7 @@ mod write;
 
 use std::collections::BTreeMap;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 use i18n::Text;
 use jiff::Timestamp;
@@ -48,47 +46,47 @@ pub use schedule::{BackupFailure, BackupJob, LastBackup};
 pub use settings::{BackupSettings, BucketSettings};
 pub use write::Contents;
 
-/// Reason why data was not copied into a backup, or out of it.
+/// An error while copying data into or out of a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// The database has failed.
+    /// A database error.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A file cannot be read or written, or the reader of the backup is gone.
+    /// Any other failure, such as a file I/O error or a consumer that has disconnected.
     #[error("{0}")]
     Other(Text),
 }
 
-/// Small files of this server that a backup contains.
+/// Provides the small node-local files that a backup includes.
 pub trait ServerFiles: Send + Sync {
-    /// Reads the key for secrets and the certificates: names relative to the data directory, and contents.
+    /// Reads the encryption key and certificates, keyed by path relative to the data directory.
     ///
     /// # Errors
-    /// If a file cannot be read.
+    /// Fails if a file cannot be read.
     fn read(&self) -> Result<BTreeMap<String, String>, Text>;
 }
 
-/// First entry of a backup.
+/// Backup metadata, stored as the first archive entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupInfo {
-    /// Version of the program that made it.
+    /// Hearth version that created the backup.
     pub program: String,
-    /// Time of the backup. The file has it in microseconds since 1970.
+    /// Creation time, serialized as Unix microseconds.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     pub created_at: Timestamp,
-    /// Whether it has the uploaded files.
+    /// Whether uploaded files are included.
     pub has_files: bool,
-    /// Facts about the tables.
+    /// Metadata for the database snapshot.
     pub tables: SnapshotInfo,
 }
 
-/// Name of the first entry.
+/// Name of the metadata entry.
 const INFO: &str = "hearth-backup.json";
-/// Name of the entry with the [`ServerFiles`].
+/// Name of the entry that holds the [`ServerFiles`].
 const SERVER: &str = "server.json";
 /// Name of the encryption key among the [`ServerFiles`].
 const KEY: &str = "secret.key";
-/// Beginning of the names of the entries with tables: `tables/accounts/000001.jsonl`.
+/// Name prefix for table entries, as in `tables/accounts/000001.jsonl`.
 const TABLES: &str = "tables/";
-/// Beginning of the names of the entries with contents of uploaded files: `files/ID/000001`.
+/// Name prefix for uploaded file entries, as in `files/ID/000001`.
 const FILES: &str = "files/";

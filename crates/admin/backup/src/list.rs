@@ -1,4 +1,4 @@
-//! What the list of backups says: their states, the time of the next one, and those that are no longer kept.
+//! Derives backup states, the next due time and retention decisions from the backup list.
 
 use std::time::Duration;
 
@@ -8,39 +8,39 @@ use storage::{BackupRecord, Storage, StorageError};
 
 use crate::BackupSettings;
 
-/// All backups of the cluster at one moment.
+/// A snapshot of the cluster's backup records.
 #[derive(Debug, Clone)]
 pub struct BackupList {
-    /// The backups and the failed attempts, the newest first.
+    /// Backups and failed attempts, newest first.
     pub records: Vec<BackupRecord>,
-    /// That moment.
+    /// When the list was read.
     pub now: Timestamp,
 }
 
 /// State of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
-    /// It is being written, or read back for the first time.
+    /// Being written, or verified for the first time.
     Running,
-    /// It was read back to its end, and its hash and encryption key are right.
+    /// Read back in full, with a matching checksum and encryption key.
     Good,
-    /// It was written or found, but not read back.
+    /// Written or discovered, but not yet verified.
     Unchecked,
-    /// There is no file.
+    /// The attempt produced no file.
     Failed(Text),
-    /// The file is damaged, or cannot be read.
+    /// The file is corrupt or unreadable.
     Damaged(Text),
 }
 
-/// Delay after a failure: a backup can be a lot of work.
+/// Delay before retrying a failed backup. Long, because backups can be expensive.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
-/// How far in the future a backup may be dated and still count for the schedule.
+/// Backups dated further in the future than this are ignored for scheduling.
 const FUTURE_MAX: Duration = Duration::from_secs(3600);
-/// Number of failed attempts that stay in the list.
+/// Number of failed attempts retained in the list.
 const FAILURES_KEPT: usize = 10;
 
 impl State {
-    /// The state of a backup at the time `now`.
+    /// Determines a backup's state as of `now`.
     #[must_use]
     pub fn of(record: &BackupRecord, now: Timestamp) -> Self {
         match (record.bytes, record.failure.clone()) {
@@ -48,12 +48,12 @@ impl State {
             (Some(_), Some(why)) => Self::Damaged(why),
             _ if record.checked_at.is_some() => Self::Good,
             _ if is_busy(record, now) => Self::Running,
-            (None, None) => Self::Failed(text!("the server stopped before the backup was complete")),
+            (None, None) => Self::Failed(text!("the node stopped before the backup completed")),
             (Some(_), None) => Self::Unchecked,
         }
     }
 
-    /// The reason why the backup is of no use, if there is one.
+    /// Returns the error if the backup failed or is damaged.
     #[must_use]
     pub fn failure(self) -> Option<Text> {
         match self {
@@ -63,7 +63,7 @@ impl State {
     }
 }
 
-/// Whether a server writes or checks this backup.
+/// Returns whether a node is currently writing or verifying the backup.
 pub(crate) fn is_busy(record: &BackupRecord, now: Timestamp) -> bool {
     record.busy_until.is_some_and(|until| now < until)
 }
@@ -72,7 +72,7 @@ impl BackupList {
     /// Reads the list with one query.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn read(storage: &Storage) -> Result<Self, StorageError> {
         Ok(Self {
@@ -81,7 +81,8 @@ impl BackupList {
         })
     }
 
-    /// Leaves out backups that a wrong clock has dated in the future: they would postpone and push out all real ones.
+    /// Pairs each record with its state. Skips backups dated in the future by a faulty clock, which would otherwise
+    /// postpone and displace all real ones.
     fn states(&self) -> impl Iterator<Item = (&BackupRecord, State)> {
         self.records
             .iter()
@@ -89,7 +90,7 @@ impl BackupList {
             .map(|record| (record, State::of(record, self.now)))
     }
 
-    /// The newest backup in this state.
+    /// Returns the newest backup in the given state.
     #[must_use]
     pub fn newest(&self, wanted: &State) -> Option<&BackupRecord> {
         self.states()
@@ -97,14 +98,14 @@ impl BackupList {
             .map(|(record, _)| record)
     }
 
-    /// The last backup that has ended, with the reason, if it has failed or is damaged.
+    /// Returns the most recently finished backup and its error, if it failed or is damaged.
     #[must_use]
     pub fn failure(&self) -> Option<(&BackupRecord, Text)> {
         let (record, state) = self.states().find(|(_, state)| *state != State::Running)?;
         Some((record, state.failure()?))
     }
 
-    /// Automatic backups that have a file without a known fault, the newest first.
+    /// Returns completed scheduled backups that are not known to be damaged, newest first.
     pub(crate) fn scheduled(&self) -> impl Iterator<Item = &BackupRecord> {
         let usable = self
             .states()
@@ -112,7 +113,7 @@ impl BackupList {
         usable.map(|(record, _)| record).filter(|record| record.is_scheduled)
     }
 
-    /// Time at which the next automatic backup is due; `None` if they are off. It may have passed.
+    /// Returns when the next scheduled backup is due, possibly in the past, or `None` if scheduling is disabled.
     #[must_use]
     pub fn next_at(&self, settings: &BackupSettings) -> Option<Timestamp> {
         if settings.every_days == 0 {
@@ -124,17 +125,19 @@ impl BackupList {
         let Some(last) = self.scheduled().next() else {
             return Some(self.now);
         };
-        // Here a day begins at the hour of the settings.
+        // Count days from the configured hour rather than from midnight.
         let hour = i64::from(settings.hour);
         let day = (last.started_at.as_duration().as_hours() - hour).div_euclid(24);
         let hours = (day + i64::from(settings.every_days)) * 24 + hour;
         Timestamp::from_duration(SignedDuration::from_hours(hours)).ok()
     }
 
-    /// The backups that are no longer kept. Each kind is counted by itself, so that neither failures nor the button push
-    /// out the backups of the last nights. The newest good one always stays.
+    /// Returns the backups that have fallen out of retention.
+    ///
+    /// Each category is counted separately, so that failures and manual backups cannot displace recent scheduled ones.
+    /// The newest good backup is always retained.
     pub(crate) fn expired(&self, settings: &BackupSettings) -> Vec<&BackupRecord> {
-        // Without a schedule, its last backups stay as they are.
+        // While scheduling is disabled, existing scheduled backups are retained indefinitely.
         let scheduled_max = if settings.every_days > 0 {
             settings.keep
         } else {
@@ -142,6 +145,7 @@ impl BackupList {
         };
         let oldest = self.scheduled().nth(scheduled_max - 1).map(|record| record.started_at);
         let newest_good = self.newest(&State::Good);
+
         let (mut manual, mut damaged, mut failed) = (0, 0, 0);
         let is_expired = |(record, state): &(&BackupRecord, State)| {
             let is_beyond = |count: &mut usize, max| {
@@ -171,8 +175,8 @@ mod tests {
         Timestamp::from_second(hour * 3600).unwrap()
     }
 
-    /// A list with one backup an hour, the newest first, at the hour 100: good, manual, unchecked, damaged, failed,
-    /// running or interrupted.
+    /// Builds a list of hourly backups going back from hour 100. Each character is the initial of a kind: good, manual,
+    /// unchecked, damaged, failed, running or interrupted.
     fn list(kinds: &str) -> BackupList {
         let record = |(age, kind): (i64, char)| BackupRecord {
             started_at: at(100 - age),
@@ -203,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_next_backup_is_due_at_its_hour_or_an_hour_after_a_failure() {
-        // The hour 100 is 04:00.
+        // Hour 100 is 04:00.
         for (kinds, days, hour, expected) in [
             ("g", 0, 2, None),
             ("", 1, 2, Some(100)),

@@ -1,4 +1,4 @@
-//! Files of this server that a backup needs beside the database: the key for secrets, and the certificates in the data
+//! Node-local files that are backed up alongside the database: the encryption key and the certificates in the data
 //! directory.
 
 use std::{
@@ -15,17 +15,17 @@ use i18n::{Text, text};
 
 use crate::{KEY, ServerFiles};
 
-/// Beginning of the names of certificates in a backup.
+/// Name prefix for certificates in a backup.
 const CERTIFICATES: &str = "certs/";
 
-/// The files of this server.
+/// Reads and restores this node's encryption key and certificates.
 pub struct LocalFiles {
     key: KeyFile,
     certificates: PathBuf,
 }
 
 impl LocalFiles {
-    /// The files of a server with this key, and this directory for certificates.
+    /// Creates a handle for the given key file and certificate directory.
     #[must_use]
     pub fn new(key: &KeyFile, certificates: PathBuf) -> Self {
         Self {
@@ -34,10 +34,10 @@ impl LocalFiles {
         }
     }
 
-    /// Writes a backup's certificates, and the key from [`crate::BackupFile::key`]. Other files stay.
+    /// Restores a backup's certificates and the key from [`crate::BackupFile::key`], leaving other files in place.
     ///
     /// # Errors
-    /// If one is not valid, or cannot be written.
+    /// Fails if a certificate name is invalid or a file cannot be written.
     pub fn write(&self, key: Option<&SecretKey>, files: &BTreeMap<String, String>) -> anyhow::Result<()> {
         if let Some(key) = key {
             self.key.store(key).map_err(|why| anyhow!("{why}"))?;
@@ -47,11 +47,11 @@ impl LocalFiles {
                 continue;
             };
             if name.is_empty() || name.starts_with('.') || name.contains('/') {
-                bail!("the backup has a certificate with the name {name:?}");
+                bail!("invalid certificate name in backup: {name:?}");
             }
             let path = self.certificates.join(name);
             self.write_certificate(&path, content)
-                .with_context(|| format!("{} cannot be written", path.display()))?;
+                .with_context(|| format!("failed to write {}", path.display()))?;
         }
         Ok(())
     }
@@ -67,19 +67,19 @@ impl LocalFiles {
     }
 }
 
-/// Reason why the configuration does not fit a backup that needs this key: it sets another key for secrets.
+/// Returns an error message if the configured encryption key differs from the one that the backup needs.
 pub fn key_conflict(configured: Option<&str>, needed: Option<&SecretKey>) -> Option<String> {
     let configured = configured.and_then(SecretKey::parse)?;
     (configured != *needed?).then(|| {
-        "the configuration sets secret_key, but the backup needs another key: remove secret_key from the \
-         configuration, and the restore writes the right one to the data directory"
+        "the configuration sets secret_key, but the backup needs a different key: remove secret_key from the \
+         configuration, and the restore will write the correct key to the data directory"
             .to_owned()
     })
 }
 
 impl ServerFiles for LocalFiles {
     fn read(&self) -> Result<BTreeMap<String, String>, Text> {
-        let unreadable = |path: &Path, error: io::Error| text!("{file} cannot be read: {error}", file = path.display());
+        let unreadable = |path: &Path, error: io::Error| text!("failed to read {file}: {error}", file = path.display());
         let mut files = BTreeMap::new();
         if let Some(key) = self.key.load()? {
             files.insert(KEY.to_owned(), key.reveal());
@@ -94,7 +94,7 @@ impl ServerFiles for LocalFiles {
             let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
                 continue;
             };
-            // A file that is being replaced has such a second name for a moment.
+            // A `.new` file exists only briefly, while a certificate is being replaced.
             let is_draft = name.ends_with(".new");
             if path.is_file() && !name.starts_with('.') && !is_draft {
                 let content = fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;

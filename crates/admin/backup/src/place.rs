@@ -1,4 +1,4 @@
-//! The place of backups: a directory, or a bucket on a server with the protocol of S3.
+//! Backup destinations: a directory or an S3-compatible bucket.
 
 use std::{
     fs::{self, DirBuilder},
@@ -19,16 +19,15 @@ use crate::{
     file::{DRAFT_END, not_written, write_atomically},
 };
 
-/// Size of the parts in which a file is read, in bytes. One fits into a message between servers.
+/// Chunk size for reading backup files, chosen to fit in one cluster message.
 pub const PART_BYTES: u32 = 256 * 1024;
 
-/// Beginning of a place that is a bucket.
 const S3: &str = "s3://";
-/// Name of a backup, with its time in UTC. Later ones sort after earlier ones.
+/// File name format. The timestamp is in UTC, so names sort chronologically.
 const NAME: &str = "hearth-%Y%m%d-%H%M%S.tar.gz";
 
 impl Keeper {
-    /// The place for new backups: a directory, or `s3://` and a bucket.
+    /// Returns the destination for new backups: a directory path or `s3://BUCKET`.
     #[must_use]
     pub fn place(&self) -> String {
         match self.settings().bucket.name.as_str() {
@@ -37,18 +36,18 @@ impl Keeper {
         }
     }
 
-    /// The directory of the settings, as an absolute path.
+    /// Returns the configured backup directory as an absolute path.
     pub(crate) fn directory(&self) -> PathBuf {
         let directory = self.settings().directory.clone();
         let directory = directory.unwrap_or_else(|| self.parts.data_dir.join("backups"));
         std::path::absolute(&directory).unwrap_or(directory)
     }
 
-    /// The bucket that has a backup.
+    /// Opens the bucket that holds a backup. Fails if that is no longer the configured destination.
     fn bucket(&self, record: &BackupRecord) -> Result<Bucket, Text> {
         if record.place != self.place() {
             return Err(text!(
-                "the settings no longer name the bucket {place}",
+                "the bucket {place} is no longer configured",
                 place = record.place
             ));
         }
@@ -56,7 +55,7 @@ impl Keeper {
         bucket.map_err(Text::untranslated)
     }
 
-    /// Creates the directory of a new backup, and deletes the drafts that killed servers have left there.
+    /// Creates the backup's directory and deletes any partial files left there by killed nodes.
     pub(crate) fn prepare(record: &BackupRecord) -> Result<(), Text> {
         if path(record).is_none() {
             return Ok(());
@@ -65,20 +64,20 @@ impl Keeper {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         created.map_err(|error| {
             with_sandbox_hint(
-                text!("{directory} cannot be created: {error}", directory = record.place),
+                text!("failed to create {directory}: {error}", directory = record.place),
                 &error,
             )
         })?;
         for (name, _) in files_in(directory).unwrap_or_default() {
             if name.strip_suffix(DRAFT_END).and_then(time_in).is_some() {
-                // It only takes space.
+                // Best effort: a leftover file only wastes space.
                 let _ = fs::remove_file(directory.join(name));
             }
         }
         Ok(())
     }
 
-    /// Stores a backup. Returns its size in bytes.
+    /// Writes a backup to its destination and returns its size in bytes.
     pub(crate) async fn store(&self, record: &BackupRecord, parts: Parts) -> Result<u64, Text> {
         if let Some(path) = path(record) {
             return write_atomically(parts, &path)
@@ -96,10 +95,10 @@ impl Keeper {
         }
     }
 
-    /// Reads a backup; `None` if it is in a directory, and this server does not have the file.
+    /// Streams a backup, or returns `None` if it was written to a directory and this node does not have the file.
     ///
     /// # Errors
-    /// If the directory or the bucket cannot be read.
+    /// Fails if the directory or bucket cannot be read.
     #[crate::boxed]
     pub async fn read(&self, record: &BackupRecord) -> Result<Option<Parts>, Text> {
         if path(record).is_none() {
@@ -122,7 +121,7 @@ impl Keeper {
         Ok(Some(parts.boxed()))
     }
 
-    /// Deletes the file of a backup. Returns `false` if it is in a directory, and this server does not have it.
+    /// Deletes a backup file. Returns `false` if it was written to a directory and this node does not have it.
     pub(crate) async fn delete(&self, record: &BackupRecord) -> Result<bool, Text> {
         let Some(path) = path(record) else {
             if record.place == self.place() {
@@ -131,7 +130,7 @@ impl Keeper {
                 tracing::warn!(
                     backup = record.name,
                     place = record.place,
-                    "an old backup stays in a bucket that is no longer used"
+                    "leaving expired backup in a bucket that is no longer configured"
                 );
             }
             return Ok(true);
@@ -139,16 +138,16 @@ impl Keeper {
         match tokio::fs::remove_file(&path).await {
             Ok(()) => Ok(true),
             Err(error) if is_absent(&error) => Ok(false),
-            Err(error) => Err(text!("{file} cannot be deleted: {error}", file = path.display())),
+            Err(error) => Err(text!("failed to delete {file}: {error}", file = path.display())),
         }
     }
 }
 
-/// Reads bytes of a backup in a directory, at most [`PART_BYTES`]. At its end there are none. `None` if this server does
-/// not have the file.
+/// Reads at most [`PART_BYTES`] from a local backup file. Returns an empty chunk at end of file, and `None` if this
+/// node does not have the file.
 ///
 /// # Errors
-/// If the file cannot be read.
+/// Fails if the file cannot be read.
 #[crate::boxed]
 pub async fn read_part(record: &BackupRecord, offset: u64, bytes: u32) -> Result<Option<Vec<u8>>, Text> {
     let Some(path) = path(record) else { return Ok(None) };
@@ -164,7 +163,7 @@ pub async fn read_part(record: &BackupRecord, offset: u64, bytes: u32) -> Result
     match read.await {
         Ok(part) => Ok(Some(part)),
         Err(error) if is_absent(&error) => Ok(None),
-        Err(error) => Err(text!("{file} cannot be read: {error}", file = path.display())),
+        Err(error) => Err(text!("failed to read {file}: {error}", file = path.display())),
     }
 }
 
@@ -177,7 +176,7 @@ async fn send(mut parts: Parts, writer: &mut BucketWriter) -> Result<u64, Text> 
     Ok(bytes)
 }
 
-/// The file of a backup; `None` if it is in a bucket.
+/// Returns the backup's file path, or `None` if it is stored in a bucket.
 pub(crate) fn path(record: &BackupRecord) -> Option<PathBuf> {
     (!record.place.starts_with(S3)).then(|| Path::new(&record.place).join(&record.name))
 }
@@ -186,24 +185,24 @@ pub(crate) fn file_name(time: Timestamp) -> String {
     time.strftime(NAME).to_string()
 }
 
-/// The time in the name of a backup; `None` for the names of other files.
+/// Parses the timestamp in a backup file name. Returns `None` for unrelated files.
 pub(crate) fn time_in(name: &str) -> Option<Timestamp> {
     let time = Offset::UTC.to_timestamp(DateTime::strptime(NAME, name).ok()?).ok()?;
     (file_name(time) == name).then_some(time)
 }
 
-/// Names and sizes of the files in a directory.
+/// Lists the name and size of each file in a directory.
 pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<(String, u64)>> {
     let describe = |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()));
     Ok(fs::read_dir(directory)?.flatten().filter_map(describe).collect())
 }
 
-/// The failure of a backup whose file was deleted or moved.
+/// Returns the error for a backup whose file was deleted or moved. Stored records are compared against this exact text.
 pub(crate) fn missing() -> Text {
     text!("the file is missing")
 }
 
-/// The packaged systemd unit makes most of the file system read-only for the service.
+/// Adds a hint to read-only file system errors, because the packaged systemd unit makes most paths read-only.
 fn with_sandbox_hint(why: Text, error: &io::Error) -> Text {
     if error.kind() != io::ErrorKind::ReadOnlyFilesystem {
         return why;
@@ -215,9 +214,9 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 fn refused(error: StoreError) -> Text {
-    text!("the S3 server failed: {error}")
+    text!("S3 request failed: {error}")
 }
 
 #[cfg(test)]

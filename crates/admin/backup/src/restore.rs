@@ -1,4 +1,4 @@
-//! Reads a backup and restores its contents. No server may run meanwhile.
+//! Full restore from a backup file. All nodes must be stopped.
 
 use std::{collections::BTreeMap, fs::File, path::Path};
 
@@ -13,31 +13,31 @@ use super::{
 };
 use crate::{CopyError, key::BackupKey};
 
-/// A backup that is complete and undamaged.
+/// A backup file that has been verified as complete and intact.
 pub struct BackupFile {
-    /// Stays open, because the process may become a user who cannot open it.
+    /// Kept open because the process may switch to a user who cannot open the file.
     file: File,
     info: BackupInfo,
     server: BTreeMap<String, String>,
     key: BackupKey,
 }
 
-/// Reason why a backup cannot be restored.
+/// An error while opening or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The file is not a backup, or damaged.
+    /// The file is damaged or is not a backup.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// The database does not take it.
+    /// The database rejected the restore.
     #[error(transparent)]
     Database(#[from] RestoreError),
 }
 
 impl BackupFile {
-    /// Reads the whole file, and checks that it is complete and undamaged.
+    /// Opens a backup and verifies it by reading the whole file.
     ///
     /// # Errors
-    /// If it is not.
+    /// Fails if the file is unreadable, truncated, corrupt or not a backup.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let file = File::open(path).map_err(ArchiveError::Io)?;
         let mut reader = ArchiveReader::new(&file)?;
@@ -47,6 +47,7 @@ impl BackupFile {
         })?;
         let first = first.filter(|entry| entry.name == INFO).ok_or(ArchiveError::Other)?;
         let info = first.parse()?;
+
         let mut server = BTreeMap::new();
         let mut key = BackupKey::default();
         while let Some(entry) = reader.next_entry()? {
@@ -63,32 +64,32 @@ impl BackupFile {
         })
     }
 
-    /// Returns the encryption key for the backup's data: the one in the backup if it matches, or else a matching current
-    /// or retired key of this server. `None` if the data needs no key and the backup has none.
+    /// Returns the encryption key for the backup's data: the included key if it matches, or else one of this node's
+    /// current or retired keys. Returns `None` if the data needs no key and the backup has none.
     ///
     /// # Errors
-    /// If no key matches.
+    /// Fails if no key matches.
     pub fn key(&self, local: &KeyFile) -> Result<Option<SecretKey>, Text> {
         self.key.resolve(local)
     }
 
-    /// Facts about the backup.
+    /// Returns the backup's metadata.
     #[must_use]
     pub fn info(&self) -> &BackupInfo {
         &self.info
     }
 
-    /// The files of the server: names relative to the data directory, and contents.
+    /// Returns the backed-up key and certificates, keyed by path relative to the data directory.
     #[must_use]
     pub fn server_files(&self) -> &BTreeMap<String, String> {
         &self.server
     }
 
-    /// Fills the database with the tables of the backup. If that fails, the database does not change. With `replace`,
-    /// it may have accounts; all its data is deleted.
+    /// Loads the backup's tables into the database atomically. With `replace`, a database that already has accounts is
+    /// accepted and all its data is deleted.
     ///
     /// # Errors
-    /// If the database has accounts and `replace` is not set, a server uses it, or it fails.
+    /// Fails if the database has accounts and `replace` is not set, if a node is using it, or on a database error.
     #[crate::boxed]
     pub async fn restore_tables(&self, options: &Options, replace: bool) -> Result<(), BackupError> {
         let mut restore = Restore::begin(options, &self.info.tables, replace).await?;
@@ -103,14 +104,15 @@ impl BackupFile {
 }
 
 impl BackupFile {
-    /// Stores the contents of uploaded files, after [`Self::restore_tables`].
+    /// Restores the contents of uploaded files. Must be called after [`Self::restore_tables`].
     ///
     /// # Errors
-    /// If a store or the database fails.
+    /// Fails on a file store or database error.
     #[crate::boxed]
     pub async fn restore_files(&self, storage: &Storage, files: &Files) -> Result<(), CopyError> {
-        // Contents of files that the database does not have any more.
+        // Remove files that the restored database no longer references.
         files.clear_directory().map_err(refused)?;
+
         let mut reader = ArchiveReader::new(&self.file).map_err(refused)?;
         let mut open: Option<RestoredContent> = None;
         while let Some(entry) = reader.next_entry().map_err(refused)? {
@@ -119,7 +121,7 @@ impl BackupFile {
             };
             if open.as_ref().is_none_or(|open| open.id() != id) {
                 finish(open.take()).await?;
-                // A file that was uploaded during the backup is not in its tables.
+                // Skip files uploaded while the backup was running, which are not in its snapshot.
                 if storage.files().get(id).await?.is_some() {
                     open = Some(files.restore(id).map_err(refused)?);
                 }

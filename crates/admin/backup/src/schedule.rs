@@ -1,4 +1,4 @@
-//! The job that makes backups when they are due, and deletes old ones.
+//! The scheduled job that creates backups and prunes expired ones.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use storage::StorageError;
 
 use crate::{BackupList, BackupSettings, Keeper, Source, State, place::missing};
 
-/// What the job has last read in the list of backups, for warnings and metrics.
+/// Backup status as of the job's last run, used for warnings and metrics.
 #[derive(Default)]
 pub struct LastBackup {
     failure: Mutex<Option<BackupFailure>>,
     made_at: Mutex<Option<Timestamp>>,
-    /// Settings of this server's last attempt. With others, the next one need not wait.
+    /// Settings used for this node's last attempt. Changing them skips the retry delay.
     tried_with: Mutex<Option<Arc<BackupSettings>>>,
 }
 
@@ -25,29 +25,29 @@ pub struct LastBackup {
 pub struct BackupFailure {
     /// Name of the node that made the attempt.
     pub node: String,
-    /// The reason.
+    /// The error recorded for the backup.
     pub why: Text,
-    /// Whether the schedule retries it.
+    /// Whether the scheduled job will retry the backup.
     pub is_retried: bool,
 }
 
-/// Makes the backups. In a cluster, the senior server does; each server looks after its own directory.
+/// The backup job. Only the leader creates backups, but every node maintains its own backup directory.
 pub struct BackupJob {
-    /// The server.
+    /// Produces the backup data.
     pub source: Arc<dyn Source>,
-    /// The backups.
+    /// Stores, verifies and prunes backups.
     pub keeper: Keeper,
-    /// Gets the results.
+    /// Updated after each run.
     pub last: Arc<LastBackup>,
 }
 
 impl LastBackup {
-    /// Reason why the last backup failed; `None` if it is good. Only the leader reports it.
+    /// Returns the last backup's failure, if any. Only the leader reports failures.
     pub fn failure(&self) -> Option<BackupFailure> {
         self.failure.lock().clone()
     }
 
-    /// Time of the newest good backup of the cluster.
+    /// Returns the start time of the cluster's newest good backup.
     pub fn made_at(&self) -> Option<Timestamp> {
         *self.made_at.lock()
     }
@@ -67,7 +67,7 @@ impl BackupFailure {
 }
 
 impl BackupJob {
-    /// The job.
+    /// Builds a job that runs on every node, once a minute and whenever the manager wakes it.
     #[must_use]
     pub fn job(self) -> Job {
         let changes = stream::unfold(Arc::clone(&self.keeper.changed), |changed| async {
@@ -83,6 +83,7 @@ impl BackupJob {
         let is_responsible = is_senior && settings.every_days > 0;
         keeper.delete_work_files().await?;
         keeper.compare_with_directory().await?;
+
         let mut list = self.list().await?;
         let mut made = None;
         if is_responsible && self.is_due(&list, &settings) {
@@ -97,6 +98,7 @@ impl BackupJob {
             keeper.check(keeper.begin_check(newest.clone()).await?, parts).await?;
             list = self.list().await?;
         }
+
         let failure = if is_senior {
             BackupFailure::of(&list, is_responsible)
         } else {
@@ -104,6 +106,7 @@ impl BackupJob {
         };
         self.last.failure.lock().clone_from(&failure);
         *self.last.made_at.lock() = list.newest(&State::Good).map(|good| good.started_at);
+
         let deleted = keeper.delete_expired(is_senior).await;
         if let Some(failure) = failure
             && failure.is_retried
@@ -112,7 +115,7 @@ impl BackupJob {
         }
         Ok(match (made, deleted?) {
             (Some(made), _) => Done::saying(text!(
-                "made a backup: {file}, {bytes} bytes",
+                "created backup: {file}, {bytes} bytes",
                 file = format!("{}/{}", made.place, made.name),
                 bytes = made.bytes.unwrap_or(0)
             )),

@@ -1,4 +1,4 @@
-//! Settings of the backups that the servers keep.
+//! The `backup.*` properties.
 
 use std::{
     fmt,
@@ -10,56 +10,55 @@ use i18n::StaticText;
 use uploads::S3Settings;
 use url::{Host, Url};
 
-/// Schedule and place of the backups.
+/// Backup schedule, retention and destination.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct BackupSettings {
-    /// Days between two automatic backups. 0: none. In a cluster, only its senior server makes them.
+    /// Days between automatic backups. 0 disables them. In a cluster, only the leader creates automatic backups.
     #[property("backup.interval_days", "Backup interval", range = 0..=365)]
     pub every_days: u32,
     /// Automatic backups run at this hour of the day, in UTC.
     #[property("backup.hour", "Backup hour (UTC)", range = 0..=23)]
     #[default(2)]
     pub hour: u32,
-    /// Directory for backups. Empty: the folder backups in the data directory. The user of the server must be
-    /// able to write there. In a cluster, all servers should share it.
+    /// Directory to store backups in. If empty, the backups subdirectory of the data directory is used. It must be
+    /// writable by the user that Hearth runs as. In a cluster, all nodes should share it.
     #[property("backup.directory", "Backup directory", text = DIRECTORY)]
     #[effects(LastingAccess, FullControl)]
     pub directory: Option<PathBuf>,
-    /// Number of automatic backups to keep. Older ones are deleted. Those that administrators have started are counted
-    /// separately.
+    /// Number of automatic backups to retain. Older ones are deleted. Manual backups are counted separately.
     #[property("backup.keep", "Backups to keep", range = 1..=1000)]
     #[default(7)]
     pub keep: usize,
-    /// Whether backups contain the uploaded files.
+    /// Whether backups include uploaded files.
     #[property("backup.files", "Include uploaded files in backups")]
     #[effects(none)]
     #[default(true)]
     pub with_files: bool,
-    /// A bucket in place of the directory.
+    /// S3 bucket that replaces the directory when configured.
     #[properties]
     pub bucket: BucketSettings,
 }
 
-/// A bucket for backups, on a server with the protocol of Amazon S3.
+/// Settings for storing backups in an S3-compatible bucket.
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(LastingAccess, FullControl, Outbound)]
 pub struct BucketSettings {
-    /// Bucket for backups, in place of the directory. It must exist. Whoever can read it can read all messages, and
-    /// imitate this server. Empty: backups go to the directory.
+    /// Existing bucket to store backups in. Anyone who can read the bucket can read all messages and impersonate this
+    /// server. If empty, backups go to the backup directory.
     #[property("backup.s3_bucket", "S3 bucket for backups", text = SHORT)]
     pub name: String,
-    /// Address of the server that has the bucket. Empty: Amazon.
-    #[property("backup.s3_endpoint", "S3 server for backups", text = ENDPOINT)]
+    /// URL of the S3-compatible service. If empty, Amazon S3 is used.
+    #[property("backup.s3_endpoint", "S3 endpoint for backups", text = ENDPOINT)]
     pub endpoint: String,
-    /// Region of the bucket. Most servers other than Amazon ignore it.
+    /// Bucket region. Most providers other than Amazon ignore it.
     #[property("backup.s3_region", "S3 region for backups", text = SHORT)]
     #[default("us-east-1".to_owned())]
     pub region: String,
-    /// ID of the access key for the bucket.
+    /// Access key ID for the bucket.
     #[property("backup.s3_access_key", "S3 access key for backups", text = SHORT)]
     pub access_key: String,
-    /// The secret that belongs to the access key.
+    /// Secret access key for the bucket.
     #[property("backup.s3_secret", "S3 secret for backups", text = SHORT)]
     pub secret: String,
 }
@@ -77,23 +76,23 @@ impl BucketSettings {
 }
 
 impl fmt::Debug for BucketSettings {
-    /// Leaves out the secret.
+    /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_s3().fmt(f)
     }
 }
 
 const DIRECTORY: Check = Check {
-    allowed: StaticText("an absolute path, or nothing"),
+    allowed: StaticText("an absolute path, or empty"),
     is_allowed: |text| {
         let is_path = Path::new(text).is_absolute() && text.len() <= 1000 && !text.contains(char::is_control);
         text.is_empty() || is_path
     },
 };
 
-/// A backup has all keys, so it never leaves the machine without encryption.
+/// Requires TLS except on loopback, because a backup contains all of the server's keys.
 const ENDPOINT: Check = Check {
-    allowed: StaticText("an address that begins with https:, one with http: on this machine, or nothing"),
+    allowed: StaticText("an https: URL, an http: URL on this machine, or empty"),
     is_allowed: |text| {
         let is_safe = |url: Url| match (url.scheme(), url.host()) {
             ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,

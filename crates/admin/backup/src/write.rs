@@ -1,4 +1,4 @@
-//! Makes a backup while servers run.
+//! Creates an online backup from a database snapshot.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use uploads::Files;
 
 use crate::{BackupInfo, CopyError, FILES, INFO, SERVER, ServerFiles, TABLES, archive::ArchiveWriter, key::BackupKey};
 
-/// The sources of a backup.
+/// The data sources for a backup.
 pub struct Contents<'a> {
-    /// The database.
+    /// The database to snapshot.
     pub storage: &'a Storage,
-    /// Fetches the database's encryption key if this server lacks it.
+    /// Fetches the database's encryption key if this node lacks it.
     pub sealing: &'a Sealing,
-    /// The key for secrets, and the certificates.
+    /// Provides the encryption key and certificates.
     pub server_files: &'a dyn ServerFiles,
-    /// The uploaded files, if they are part of it.
+    /// The upload store, or `None` to omit uploaded files.
     pub uploads: Option<&'a Files>,
 }
 
-/// Bytes after which a part of an uploaded file ends.
+/// Target size of the chunks that uploaded files are split into.
 const PART_BYTES: usize = 1024 * 1024;
-/// Uploaded files read from the database at a time.
+/// Number of uploaded files listed per query.
 const FILES_AT_ONCE: u32 = 200;
 
-/// Time that a part waits for the reader.
+/// Maximum wait for the consumer to accept a chunk.
 const READER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A backup that is being written.
@@ -40,15 +40,15 @@ struct Output<'a> {
 }
 
 impl Contents<'_> {
-    /// Sends the parts of a backup with the data of this moment.
+    /// Streams a point-in-time backup to a channel.
     ///
     /// # Errors
-    /// If this server lacks the encryption key, the database fails, or nobody takes the parts. Then the backup is not
-    /// complete.
+    /// Fails if this node lacks the encryption key, if the consumer stops reading, or on a database error. The output
+    /// is then incomplete.
     #[crate::boxed]
     pub async fn write(&self, to: &Sender<Vec<u8>>) -> Result<(), CopyError> {
         self.sealing.find().await.map_err(|error| match error {
-            SealError::Key(why) => CopyError::Other(text!("this server cannot decrypt secret data: {why}")),
+            SealError::Key(why) => CopyError::Other(text!("this node cannot decrypt stored secrets: {why}")),
             SealError::Storage(error) => CopyError::Storage(error),
         })?;
 
@@ -63,6 +63,7 @@ impl Contents<'_> {
             has_files: with_files,
             tables: snapshot.info().clone(),
         };
+
         let mut output = Output {
             archive: ArchiveWriter::new(info.created_at),
             to,
@@ -76,6 +77,7 @@ impl Contents<'_> {
             let name = format!("{TABLES}{}/{number:06}.jsonl", part.table);
             output.add(name, part.lines).await?;
         }
+
         // Another node may have created or replaced the key just before the snapshot.
         key.verify().map_err(CopyError::Other)?;
         if let Some(uploads) = self.uploads {
@@ -84,7 +86,7 @@ impl Contents<'_> {
         output.finish().await
     }
 
-    /// Adds the contents of uploaded files that are not in the database.
+    /// Adds uploaded files whose contents are stored outside the database.
     async fn write_files(&self, uploads: &Files, output: &mut Output<'_>) -> Result<(), CopyError> {
         for host in self.storage.hosts().list().await? {
             let mut filter = FileFilter::default();
@@ -100,10 +102,10 @@ impl Contents<'_> {
         Ok(())
     }
 
-    /// Adds the content of a file. One that cannot be read must not prevent all backups.
+    /// Adds one uploaded file. Read errors are only logged, so that one bad file cannot block all backups.
     async fn write_file(uploads: &Files, file: &StoredFile, output: &mut Output<'_>) -> Result<(), CopyError> {
         let warn = |error: uploads::StoreError| {
-            tracing::warn!(file = file.id, %error, "could not read an uploaded file; it is missing in the backup");
+            tracing::warn!(file = file.id, %error, "failed to read uploaded file; it will be missing from the backup");
         };
         let mut content = match uploads.read_for_backup(file).await {
             Ok(Some(content)) => content,
@@ -113,6 +115,7 @@ impl Contents<'_> {
                 return Ok(());
             }
         };
+
         let (mut piece, mut number) = (Vec::new(), 0);
         while let Some(bytes) = content.next().await {
             match bytes {
@@ -136,7 +139,7 @@ impl Contents<'_> {
 }
 
 impl Output<'_> {
-    /// Compresses an entry on another thread, and sends it.
+    /// Compresses an entry on a blocking thread and sends it to the consumer.
     async fn add(&mut self, name: String, content: Vec<u8>) -> Result<(), CopyError> {
         let mut archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(Timestamp::UNIX_EPOCH));
         let compression = tokio::task::spawn_blocking(move || {
@@ -167,5 +170,5 @@ fn interrupted() -> CopyError {
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("texts and numbers with text keys are always JSON")
+    serde_json::to_vec(value).expect("backup metadata always serializes")
 }

@@ -1,13 +1,14 @@
-//! Certificates of this server, and trusted authorities. Certificates come from the configuration, from an import by an
-//! administrator, from an authority by ACME, or are self-signed.  
+//! Server certificates and trusted CAs. A certificate can be configured, imported by an administrator, obtained through
+//! ACME, or self-signed.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | files of certificates and of trusted authorities | here |
-//! | importing, requesting and activating a certificate | `manager`; messages for refused ones: `refusal` |
-//! | operations for administrators | `operations/`, `acme/operations` |
-//! | certificates that all servers of a cluster share | `shared` |
-//! | ordering and renewing certificates | `acme/`; recognising them: `ordered` |
+//! The crate root locates certificate and CA files.
+//!
+//! - `manager`: imports, requests and activates certificates.
+//! - `refusal`: error messages for rejected certificates.
+//! - `operations`: administrative operations, except those for ACME.
+//! - `shared`: cluster-wide certificates.
+//! - `acme`: ACME orders, renewal and operations.
+//! - `ordered`: identifies the certificates obtained through ACME.
 
 mod acme;
 mod manager;
@@ -18,7 +19,7 @@ mod shared;
 
 use std::path::PathBuf;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 use transport::{CertificateError, CertificateFiles, CertificateFolder, RevocationLists, TrustAnchors};
 
@@ -28,14 +29,14 @@ pub use operations::*;
 pub use ordered::OrderedCertificates;
 pub use shared::SharedCertificates;
 
-/// Locations of this server's certificates.
+/// Locations that this node loads certificates from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origins {
-    /// Section `[tls]` of the configuration.
+    /// The `[tls]` configuration section.
     pub tls: Tls,
     /// File and line, environment variable or flag that sets `tls.certificate`.
     pub by: String,
-    /// Directory of imported and self-signed certificates.
+    /// Directory for imported and self-signed certificates.
     pub folder: PathBuf,
 }
 
@@ -53,12 +54,12 @@ pub struct Tls {
 }
 
 impl Origins {
-    /// The directory of imported and self-signed certificates.
+    /// Returns a handle to the directory for imported and self-signed certificates.
     pub fn folder(&self) -> CertificateFolder {
         CertificateFolder::new(&self.folder)
     }
 
-    /// Certificate and key from the configuration, if set.
+    /// Returns the configured certificate and key, if both are set.
     pub fn configured(&self) -> Option<CertificateFiles> {
         match (&self.tls.certificate, &self.tls.key) {
             (Some(chain), Some(key)) => Some(CertificateFiles::new(chain, key)),
@@ -66,11 +67,13 @@ impl Origins {
         }
     }
 
-    /// Certificate files for these domains. The configured certificate is used for every domain that it names, imported
-    /// ones for the rest. Without a configured certificate, missing ones are created self-signed and kept.
+    /// Selects the certificate files for `domains`.
+    ///
+    /// The configured certificate serves every domain it covers, and imported certificates serve the rest. If none is
+    /// configured, self-signed certificates are generated and saved for domains that lack one.
     ///
     /// # Errors
-    /// The configured certificate cannot be read, or a self-signed one cannot be written.
+    /// Fails if the configured certificate cannot be read or a self-signed one cannot be written.
     pub fn files(&self, domains: &[String]) -> Result<Vec<CertificateFiles>, CertificateError> {
         let folder = self.folder();
         let Some(configured) = self.configured() else {
@@ -83,19 +86,19 @@ impl Origins {
     }
 }
 
-/// Authorities of the certificates of clients and of other servers, with the certificates that they have revoked.
+/// Trusted CAs and their revocation lists for c2s and s2s connections.
 pub struct Authorities {
-    /// For client certificates.
+    /// Verifies client certificates.
     pub for_clients: TrustAnchors,
-    /// For the servers of other domains.
+    /// Verifies remote servers' certificates.
     pub for_servers: TrustAnchors,
 }
 
 impl Authorities {
-    /// Reads the files that the configuration names.
+    /// Loads the configured CAs and CRLs.
     ///
     /// # Errors
-    /// A file with root certificates or a revocation list cannot be read. The error names it.
+    /// Fails if a CA or CRL file cannot be read. The error includes the file name.
     pub fn read(tls: &Tls) -> Result<Self, CertificateError> {
         let revocations = RevocationLists::read(&tls.crl)?;
         Ok(Self {
@@ -105,30 +108,29 @@ impl Authorities {
     }
 }
 
-/// Root certificates of the system and of the configuration.
+/// Loads the system and configured root certificates.
 pub(crate) fn read_trust_anchors(tls: &Tls) -> Result<TrustAnchors, CertificateError> {
     TrustAnchors::read(&tls.trust, true)
 }
 
-/// Root certificates for client certificates: those of the configuration only. A public authority does not check which
-/// account belongs to whom.
+/// Loads the roots for client certificates. System roots are excluded, because public CAs do not verify account
+/// ownership.
 fn read_client_anchors(tls: &Tls) -> Result<TrustAnchors, CertificateError> {
     TrustAnchors::read(&tls.trust, false)
 }
 
-/// Root certificates for the servers of other domains. If those of the system cannot be read, those of the
-/// configuration remain.
+/// Loads the roots for federation, falling back to only the configured ones if the system store is unreadable.
 fn read_server_anchors(tls: &Tls) -> Result<TrustAnchors, CertificateError> {
     read_trust_anchors(tls).or_else(|error| {
-        tracing::warn!(%error, "the system's root certificates cannot be read; other domains may be unreachable");
+        tracing::warn!(%error, "failed to read system root certificates; remote servers may be unreachable");
         read_client_anchors(tls)
     })
 }
 
-/// Files to watch for changes.
+/// Returns the files to watch for changes.
 pub fn watched(files: &[CertificateFiles], tls: &Tls) -> impl Iterator<Item = PathBuf> {
     let pairs = files.iter().flat_map(|pair| [pair.chain.clone(), pair.key.clone()]);
-    // A directory that cannot be read seems to be empty; the reload then reports the error.
+    // Treat an unreadable directory as empty. The reload reports the error.
     let lists = RevocationLists::files(&tls.crl).unwrap_or_default();
     pairs.chain(tls.trust.iter().cloned()).chain(lists)
 }
@@ -145,14 +147,14 @@ mod tests {
 
     #[test]
     fn a_new_file_in_a_directory_of_revocation_lists_is_watched() {
-        let directory = tempfile::tempdir().expect("there is a directory for temporary files");
+        let directory = tempfile::tempdir().expect("failed to create temporary directory");
         let tls = Tls {
             crl: vec![directory.path().to_owned()],
             ..Tls::default()
         };
         assert_eq!(watched(&[], &tls).count(), 0);
         let file = directory.path().join("authority.crl");
-        std::fs::write(&file, "").expect("the directory is new");
+        std::fs::write(&file, "").expect("failed to write CRL file");
         assert_eq!(watched(&[], &tls).collect::<Vec<_>>(), [file]);
     }
 }

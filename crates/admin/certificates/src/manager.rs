@@ -1,4 +1,4 @@
-//! Certificate operations for administrators of this server. A new certificate is used at once, for new connections.
+//! Manages this node's certificate files. A new certificate applies to new connections immediately.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -27,31 +27,31 @@ use super::{
 };
 use crate::LocalCertificates;
 
-/// The certificates of this server.
+/// Lists, imports, generates and activates this node's certificates.
 #[derive(Clone)]
 pub struct CertificateManager {
-    /// Locations from the last reload.
+    /// Certificate locations as of the last configuration reload.
     pub origins: Arc<ArcSwap<Origins>>,
     /// Domains of all enabled hosts.
     pub domains: Arc<ArcSwap<Vec<String>>>,
-    /// Certificates in use; `None` if no server runs.
+    /// Certificates being served, or `None` if the server is not running.
     pub served: Option<Arc<Certificates>>,
-    /// Knows the services of the hosts; `None` if no server runs.
+    /// Used to look up each host's service domains. `None` if the server is not running.
     pub router: Option<Arc<Router>>,
-    /// Lock that allows one change at a time.
+    /// Serializes changes to the certificate files.
     pub(crate) change_lock: Arc<Mutex<()>>,
 }
 
 type Outcome = Result<CertificateAnswer, CertificateRefusal>;
 
-/// Most services of a host that a certificate names. Public authorities accept 25 names and more.
+/// Maximum number of service domains per certificate. Public CAs allow at least 25 names.
 const SERVICES_MAX: usize = 20;
 
 impl LocalCertificates for CertificateManager {
     fn handle(&self, params: CertificateAction) -> NodeReply<'_, Outcome> {
         let manager = self.clone();
         Box::pin(async move {
-            // Blocking: files are read and synced, and an RSA key takes long to generate.
+            // File I/O, fsync and RSA key generation all block.
             let done = tokio::task::spawn_blocking(move || manager.perform(params)).await;
             done.unwrap_or_else(|_| Err(refuse_without_field(text!("unexpected error; see the server's log"))))
         })
@@ -75,7 +75,7 @@ impl LocalCertificates for CertificateManager {
 }
 
 impl CertificateManager {
-    /// The certificates at these locations, for these hosts.
+    /// Creates a manager for `domains`. Pass `served` to apply changes to a running server.
     pub fn new(origins: Origins, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
         Self {
             origins: Arc::new(ArcSwap::from_pointee(origins)),
@@ -86,11 +86,11 @@ impl CertificateManager {
         }
     }
 
-    /// TLS for connections to web servers. Trusts the system's root certificates and those of `tls.trust`, read again
-    /// each time.
+    /// Builds a TLS client configuration for outbound HTTPS that trusts the system roots and `tls.trust`. The roots are
+    /// reloaded on every call.
     ///
     /// # Errors
-    /// A file of `tls.trust` cannot be read, or there is no root certificate at all.
+    /// Fails if a `tls.trust` file cannot be read or there are no root certificates.
     pub fn client_tls(&self) -> Result<Arc<ClientConfig>, Text> {
         let anchors = read_trust_anchors(&self.origins.load().tls).map_err(|error| error.text())?;
         let config = tls_client_config(&anchors).map_err(Text::untranslated)?;
@@ -102,19 +102,20 @@ impl CertificateManager {
         })
     }
 
-    /// Files with authorities that are trusted besides those of the system.
+    /// Returns the CA files that are trusted in addition to the system roots.
     pub fn authority_files(&self) -> Vec<PathBuf> {
         self.origins.load().tls.trust.clone()
     }
 
-    /// Returns whether this version of the shared certificate needs no installation here: it was installed before, or
-    /// the certificate of this host cannot be changed. `true` also if an administrator has imported another one since.
+    /// Returns whether this version of a cluster-wide certificate can be skipped, because it was already installed or
+    /// the host's certificate cannot be changed. Remains `true` if an administrator later imports a different
+    /// certificate.
     pub(crate) fn has_installed_shared(&self, host: &str, version: &str) -> bool {
         self.changeable_host(host).is_err()
             || self.origins.load().folder().shared_mark(host).as_deref() == Some(version)
     }
 
-    /// Installs the certificate that all servers share for this host. The error is a clause.
+    /// Installs and activates a host's cluster-wide certificate. The error is a sentence fragment.
     pub(crate) fn install_shared(&self, host: &str, chain: &str, key: &str, version: &str) -> Result<(), Text> {
         let _guard = self.change_lock.lock();
         let pair = parse_pair(chain, key).map_err(refuse);
@@ -126,7 +127,7 @@ impl CertificateManager {
             .install_shared(host, chain, key, version)
             .map_err(|error| error.text())?;
         self.activate(vec![host.to_owned()]).map_err(|refusal| refusal.why)?;
-        tracing::info!(target: "acme", host, "installed the shared certificate");
+        tracing::info!(target: "acme", host, "installed cluster-wide certificate");
         Ok(())
     }
 
@@ -205,7 +206,7 @@ impl CertificateManager {
         }
     }
 
-    /// Certificates that a server would use if it started now.
+    /// Loads the certificates that the node would serve if it started now.
     fn certificates_on_disk(&self) -> Option<Arc<Certificates>> {
         let files = self.origins.load().files(&self.domains.load()).ok()?;
         Certificates::read(&files).ok()
@@ -225,6 +226,7 @@ impl CertificateManager {
         };
         check_chain(pair.chain()).map_err(|error| CertificateRefusal::of("chain", error.text()))?;
         check_dates(&pair)?;
+
         let hosts = self.hosts_for(&pair, params.host.as_deref())?;
         let folder = self.origins.load().folder();
         for host in &hosts {
@@ -236,7 +238,7 @@ impl CertificateManager {
         self.activate(hosts)
     }
 
-    /// The hosts to install a certificate for: the requested one, or all that it names.
+    /// Returns the hosts to install a certificate for: the requested one, or else all that it covers.
     fn hosts_for(&self, pair: &CertificateAndKey, requested: Option<&str>) -> Result<Vec<String>, CertificateRefusal> {
         let names = pair.info().subject_names.join(", ");
         if let Some(host) = requested {
@@ -247,6 +249,7 @@ impl CertificateManager {
             }
             return Ok(vec![host]);
         }
+
         let domains = self.domains.load();
         let covered: Vec<&String> = domains.iter().filter(|host| pair.is_for(host)).collect();
         let Some(first) = covered.first() else {
@@ -267,7 +270,8 @@ impl CertificateManager {
         }
     }
 
-    /// The host's domain, if its certificate can be changed here.
+    /// Returns the host's canonical domain. Fails if the host is unknown or its certificate is set in the
+    /// configuration.
     fn changeable_host(&self, host: &str) -> Result<String, CertificateRefusal> {
         let (origins, domains) = (self.origins.load(), self.domains.load());
         let Some(host) = domains.iter().find(|known| known.eq_ignore_ascii_case(host.trim())) else {
@@ -280,7 +284,8 @@ impl CertificateManager {
         };
         if self.is_configured(host) {
             let why = text!(
-                "the certificate of {host} is set by {place}: replace that file, and the server uses it within seconds",
+                "the certificate for {host} is set by {place}: replace that file, and the node will reload it \
+                 within seconds",
                 place = origins.by
             );
             return Err(CertificateRefusal::of("host", why));
@@ -288,7 +293,7 @@ impl CertificateManager {
         Ok(host.clone())
     }
 
-    /// Searches the stored keys for the one that belongs to a certificate chain.
+    /// Finds the stored private key that matches a certificate chain.
     fn matching_key(&self, chain: &str) -> Option<(String, CertificateAndKey)> {
         let folder = self.origins.load().folder();
         let domains = self.domains.load();
@@ -302,7 +307,7 @@ impl CertificateManager {
             Err(error) if !is_key_error(&error) => refuse(error),
             _ => CertificateRefusal::of(
                 "key",
-                text!("this server has no private key for this certificate: add the key as well"),
+                text!("this node has no private key for this certificate: provide the key as well"),
             ),
         }
     }
@@ -334,6 +339,7 @@ impl CertificateManager {
                 domains.push(name.to_owned());
             }
         }
+
         let kind = match params.key {
             KeyAlgorithm::EcdsaP256 => KeyKind::P256,
             KeyAlgorithm::EcdsaP384 => KeyKind::P384,
@@ -369,6 +375,7 @@ impl CertificateManager {
         if let Some(served) = &self.served {
             files.and_then(|files| served.reload(&files)).map_err(not_loaded)?;
         }
+
         let folder = self.origins.load().folder();
         let put_in = hosts.first().and_then(|host| folder.installed(host));
         let leaf = put_in.and_then(|files| files.read().ok());
@@ -380,7 +387,7 @@ impl CertificateManager {
     }
 }
 
-/// The host that a service's domain belongs to. Of two hosts, one of which is a subdomain of the other, the closer one.
+/// Returns the host that a service domain belongs to, preferring the longest suffix match.
 fn host_of<'a>(service: &str, hosts: &'a [String]) -> Option<&'a str> {
     let is_below = |host: &&String| {
         let label = service.strip_suffix(host.as_str());

@@ -1,4 +1,5 @@
-//! Tells certificates that the server has got by ACME from others. Their files look the same; the database knows it.
+//! Identifies certificates obtained through ACME. Their files look like any others, so the origin is read from the
+//! database.
 
 use std::time::Duration;
 
@@ -7,16 +8,16 @@ use transport::CertificateInfo;
 
 use ops::timestamp;
 
-/// First name and lifetime of each ordered certificate. Its predecessor has the same ones, so that is still known while
-/// the servers replace it.
+/// The first DNS name and the lifetime of each ACME certificate. Both stay the same across renewals, so the previous
+/// certificate is still recognized while the nodes replace it.
 #[derive(Debug, Clone, Default)]
 pub struct OrderedCertificates(Vec<(String, Duration)>);
 
 impl OrderedCertificates {
-    /// Reads them from the database.
+    /// Loads the ACME certificates from the database, skipping any that cannot be parsed.
     ///
     /// # Errors
-    /// The database cannot be read. A certificate that cannot be parsed is left out.
+    /// Fails on a database error.
     pub async fn read(storage: &Storage) -> Result<Self, StorageError> {
         let stored = storage.stored_certificates().list().await?.into_iter();
         let ordered = stored
@@ -29,7 +30,7 @@ impl OrderedCertificates {
         Ok(Self(ordered.collect()))
     }
 
-    /// Describes a certificate for administrators.
+    /// Summarizes a certificate for administrators, including whether it came from ACME.
     pub fn describe(&self, info: &CertificateInfo) -> ops::server::Certificate {
         let lifetime = info.not_after.duration_since(info.not_before).ok();
         let is_this = |(name, time): &(String, Duration)| Some(*time) == lifetime && info.subject_names.contains(name);

@@ -1,4 +1,4 @@
-//! Messages for rejected certificates, each with the form field that it belongs to.
+//! Error messages for rejected certificates, each attributed to a form field.
 
 use std::{path::Path, time::SystemTime};
 
@@ -25,20 +25,21 @@ pub(super) fn is_key_error(error: &CertificateError) -> bool {
     }
 }
 
-/// Explains an error in a submitted chain or key. The error's own message is about files, and cannot be translated here.
+/// Converts a parse error in a submitted chain or key. The original message refers to files and cannot be translated
+/// here, so it is replaced.
 pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
     let is_key = is_key_error(&error);
     let why = match error {
-        CertificateError::Pem(_, why) if is_key => text!("the key holds a damaged PEM block: {why}"),
-        CertificateError::Pem(_, why) => text!("the chain holds a damaged PEM block: {why}"),
-        CertificateError::NoCertificate { hint: None, .. } => text!("the chain holds no CERTIFICATE block"),
+        CertificateError::Pem(_, why) if is_key => text!("the key contains a malformed PEM block: {why}"),
+        CertificateError::Pem(_, why) => text!("the chain contains a malformed PEM block: {why}"),
+        CertificateError::NoCertificate { hint: None, .. } => text!("the chain contains no CERTIFICATE block"),
         CertificateError::NoCertificate { hint: Some(hint), .. } => {
-            text!("the chain holds no CERTIFICATE block, but {hint}")
+            text!("the chain contains no CERTIFICATE block; found {hint}")
         }
-        CertificateError::NoKey { hint: None, .. } => text!("the key holds no PRIVATE KEY block"),
-        CertificateError::NoKey { hint: Some(hint), .. } => text!("the key holds no PRIVATE KEY block, but {hint}"),
+        CertificateError::NoKey { hint: None, .. } => text!("the key contains no PRIVATE KEY block"),
+        CertificateError::NoKey { hint: Some(hint), .. } => text!("the key contains no PRIVATE KEY block; found {hint}"),
         CertificateError::UnusableKey(..) => {
-            text!("the key is damaged, or it is not ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
+            text!("the key is malformed, or is not ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
         }
         CertificateError::Mismatch { .. } => {
             text!(
@@ -46,8 +47,8 @@ pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
                  first"
             )
         }
-        CertificateError::Unreadable(_, why) => text!("the first certificate of the chain cannot be read: {why}"),
-        CertificateError::Nameless(_) => text!("the first certificate of the chain names no domain"),
+        CertificateError::Unreadable(_, why) => text!("failed to parse the first certificate in the chain: {why}"),
+        CertificateError::Nameless(_) => text!("the first certificate in the chain has no domain name"),
         error => error.text(),
     };
     CertificateRefusal::of(if is_key { "key" } else { "chain" }, why)
@@ -61,12 +62,12 @@ pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRef
         };
         let (number, subject) = (place + 1, details.subject);
         if now > details.not_after {
-            let why = text!("certificate {number} of the chain, {subject}, has expired: renew it");
+            let why = text!("certificate {number} in the chain, {subject}, has expired: renew it");
             return Err(CertificateRefusal::of("chain", why));
         }
         if now < details.not_before {
             let why =
-                text!("certificate {number} of the chain, {subject}, is not valid yet: is this machine's clock right?");
+                text!("certificate {number} in the chain, {subject}, is not valid yet: check this machine's clock");
             return Err(CertificateRefusal::of("chain", why));
         }
     }

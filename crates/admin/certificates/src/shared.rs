@@ -1,5 +1,5 @@
-//! Task that installs certificates shared by all servers into this server's files. It runs when such a certificate
-//! changes, when this server starts or rejoins, and when the key for secrets becomes available.
+//! The job that installs cluster-wide certificates into this node's files. It runs when one of them changes, when the
+//! node starts or rejoins, and when the encryption key becomes available.
 
 use std::time::Duration;
 
@@ -10,22 +10,21 @@ use storage::{Changes, StoredCertificate};
 
 use crate::{CertificateManager, Vault};
 
-/// Task that installs shared certificates.
+/// Syncs cluster-wide certificates from the database to this node.
 #[derive(Clone)]
 pub struct SharedCertificates {
-    /// The shared certificates.
+    /// Source of the cluster-wide certificates.
     pub vault: Vault,
-    /// Those of this server.
+    /// Installs certificates on this node.
     pub certificates: CertificateManager,
 }
 
-/// Delay before the next attempt after an error.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Longest time between two checks: a host may have been added to this server.
+/// Maximum interval between checks, so that newly added hosts are picked up.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl SharedCertificates {
-    /// The job, which also runs after each change in the database.
+    /// Builds the job, which is also woken by database changes.
     pub fn job(self, changes: Changes) -> Job {
         let job = Job::new(
             StaticText("Install cluster-wide certificates"),
@@ -41,8 +40,8 @@ impl SharedCertificates {
             .woken_by(changes.into_stream())
     }
 
-    /// Installs every shared certificate that is newer than the one last installed. A certificate imported on this
-    /// server alone stays until there is a newer shared one.
+    /// Installs each cluster-wide certificate that has changed since it was last installed. A certificate imported only
+    /// on this node stays in use until then.
     async fn install_new(&self) -> Result<(), OpsError> {
         let mut failed = None;
         for kept in self.vault.certificates().await? {
@@ -59,7 +58,7 @@ impl SharedCertificates {
     async fn install(&self, kept: &StoredCertificate) -> Result<(), OpsError> {
         let key = self.vault.key(kept).await?;
         let (handler, kept) = (self.certificates.clone(), kept.clone());
-        // Blocking: files are written and synced.
+        // Writing and syncing the files blocks.
         let taken = tokio::task::spawn_blocking(move || {
             handler.install_shared(&kept.domain, &kept.chain, key.reveal(), &version(&kept))
         });
@@ -70,7 +69,7 @@ impl SharedCertificates {
     }
 }
 
-/// Version of a stored certificate, to recognise one that is installed already.
+/// Returns a version marker used to detect certificates that are already installed.
 fn version(kept: &StoredCertificate) -> String {
     kept.stored_at.to_string()
 }

@@ -1,4 +1,4 @@
-//! `hearth account`, `hearth stranger policy` and `hearth file list`
+//! The `hearth account`, `hearth stranger policy` and `hearth file list` commands.
 
 use api::Problem;
 use clap::Args;
@@ -27,21 +27,21 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Files>();
 }
 
-/// Create an account; asks for the password.
+/// Create an account, prompting for its password.
 #[derive(Debug, Args)]
 pub(crate) struct Add {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
     password: PasswordSource,
-    /// Real name.
+    /// Full name.
     #[arg(long, default_value = "")]
     full_name: String,
     /// Email address.
     #[arg(long, default_value = "")]
     email: String,
-    /// Create it even if its name looks like that of another account of the host.
+    /// Allow a username that looks like an existing one on the same host.
     #[arg(long)]
     allow_lookalike: bool,
 }
@@ -51,7 +51,7 @@ impl Handmade for Add {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let jid = self.address;
-        // This fails before the terminal asks for a password.
+        // Check first, so that the user is not prompted for a password in vain.
         match client.try_call(&ShowAccount { jid: jid.clone() }).await? {
             Ok(account) => {
                 return Err(Failure::Operation(format!(
@@ -62,6 +62,7 @@ impl Handmade for Add {
             Err(problem) if problem.is("no-account") => {}
             Err(problem) => return Err(problem.into()),
         }
+
         let request = AddAccount {
             password: self.password.read(&jid)?,
             jid,
@@ -75,7 +76,7 @@ impl Handmade for Add {
     }
 }
 
-/// Reason why an account was not created, with the flag that allows it.
+/// Converts an account creation error, adding a hint about `--allow-lookalike` where it applies.
 fn not_added(problem: Problem) -> Failure {
     let is_lookalike = problem.is("account-looks-like-another");
     let flag = if is_lookalike { " (--allow-lookalike)" } else { "" };
@@ -105,7 +106,7 @@ impl Handmade for List {
                 selection: self.filters.clone(),
                 ..ListAccounts::default()
             };
-            // It is enough that one host has the group.
+            // A missing group is an error only if no host has it.
             let may_lack_group = self.filters.group.is_some() && (has_group || index + 1 < hosts.len());
             if may_lack_group
                 && client
@@ -124,18 +125,18 @@ impl Handmade for List {
 
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
-    /// Only accounts of this host.
+    /// Only accounts on this host.
     #[arg(long)]
     pub(crate) host: Option<String>,
-    /// Only accounts whose user names begin with this text.
+    /// Only accounts whose username starts with this prefix.
     #[arg(long, default_value = "")]
     pub(crate) prefix: String,
 }
 
-/// Change an account's password. Its sessions end.
+/// Change an account's password and close its sessions.
 #[derive(Debug, Args)]
 pub(crate) struct NewPassword {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
@@ -147,7 +148,7 @@ impl Handmade for NewPassword {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let jid = self.address;
-        // This fails before the terminal asks for a password.
+        // Check that the account exists before prompting for a password.
         client.call(&ShowAccount { jid: jid.clone() }).await?;
         let done = format!("{jid} has a new password");
         let request = SetPassword {
@@ -166,10 +167,10 @@ impl Handmade for NewPassword {
     }
 }
 
-/// Delete an account with all its data. Its name stays reserved.
+/// Delete an account and all its data. The username remains reserved.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
@@ -192,21 +193,21 @@ impl Handmade for Delete {
     }
 }
 
-/// Lock, unlock or delete many accounts, end their sessions, or change their groups.
+/// Lock, unlock or delete accounts in bulk, close their sessions, or change their groups.
 #[derive(Debug, Args)]
 pub(crate) struct Bulk {
-    /// The action. Administrators are not locked or deleted.
+    /// Action to perform. Administrators are never locked or deleted.
     action: BulkAction,
-    /// Addresses, such as alice@localhost. Default: all accounts that pass the filters.
+    /// Account JIDs, such as alice@localhost. Default: all accounts that match the filters.
     #[arg(value_name = "ACCOUNT", conflicts_with_all = ["AccountSelection", "host"])]
     addresses: Vec<String>,
     /// The group for add-to-group and remove-from-group.
     #[arg(long, default_value = "", value_name = "GROUP")]
     target_group: String,
-    /// Reason for a lock, shown to administrators.
+    /// Reason for locking, shown to administrators.
     #[arg(long)]
     reason: Option<String>,
-    /// Only accounts of this host.
+    /// Only accounts on this host.
     #[arg(long)]
     host: Option<String>,
     #[command(flatten)]
@@ -223,7 +224,7 @@ impl Handmade for Bulk {
         if addresses.is_empty() {
             if self.host.is_none() && self.filters == AccountSelection::default() {
                 return Err(Failure::Operation(
-                    "name the accounts, or give a filter such as --never-logged-in".to_owned(),
+                    "specify the accounts, or a filter such as --never-logged-in".to_owned(),
                 ));
             }
             let search = FindAccounts {
@@ -240,11 +241,13 @@ impl Handmade for Bulk {
                     .map(|account| account.jid),
             );
         }
+
         if !addresses.is_empty() {
             let (action, count) = (self.action.word(), addresses.len());
             self.confirmation
-                .require(&format!("Accounts: {count}. Do \"{action}\" for all of them?"))?;
+                .require(&format!("Accounts selected: {count}. Apply \"{action}\" to all of them?"))?;
         }
+
         let mut all = ChangedAccounts::default();
         while !addresses.is_empty() {
             let request = ChangeAccounts {
@@ -258,6 +261,7 @@ impl Handmade for Bulk {
             all.skipped.extend(result.skipped);
             addresses.extend(result.remaining);
         }
+
         let skipped = all
             .skipped
             .iter()
@@ -267,17 +271,17 @@ impl Handmade for Bulk {
     }
 }
 
-/// Word for the lack of an own policy.
+/// Argument value that clears an explicit policy.
 const DEFAULT: &str = "default";
 
-/// Show or set what happens to the messages of strangers, for an account or for a host.
+/// Show or set how an account or host handles messages from strangers.
 #[derive(Debug, Args)]
 pub(crate) struct Policy {
-    /// Address, such as alice@localhost; or a host.
+    /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
-    /// The new policy. Those with -remote apply only to strangers on other servers. default: an account has the policy
-    /// of its host.
+    /// New policy. The -remote variants apply only to strangers on remote servers. With default, an account inherits
+    /// its host's policy.
     #[arg(value_parser = ["deliver", "hold-remote", "hold", "refuse-remote", "refuse", DEFAULT])]
     policy: Option<String>,
 }
@@ -303,25 +307,26 @@ impl Handmade for Policy {
                 .print(&ShowHostStrangerPolicy { host }, |it| or_dash(it.policy.as_ref()))
                 .await;
         }
+
         let jid = self.address;
         if let Some(body) = new {
             client.call(&SetStrangerPolicy { jid: jid.clone(), body }).await?;
         }
         let describe = |it: &Strangers| match it.policy {
             Some(policy) => policy.as_str().to_owned(),
-            None => format!("{}, as the host", it.host_policy.as_str()),
+            None => format!("{}, inherited from the host", it.host_policy.as_str()),
         };
         client.print(&ShowStrangers { jid }, describe).await
     }
 }
 
-/// List uploaded files, the largest of each host first.
+/// List uploaded files by host, largest first.
 #[derive(Debug, Args)]
 pub(crate) struct Files {
-    /// Only files of this host.
+    /// Only files on this host.
     #[arg(long)]
     host: Option<String>,
-    /// Only files of this account, such as alice@localhost.
+    /// Only files uploaded by this account, such as alice@localhost.
     #[arg(long, default_value = "", value_name = "ACCOUNT")]
     owner: String,
 }

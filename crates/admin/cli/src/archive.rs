@@ -1,4 +1,4 @@
-//! `hearth archive`, and `hearth room message`
+//! The `hearth archive` and `hearth room message` commands.
 
 use clap::Args;
 use ops::{
@@ -24,10 +24,10 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<DeleteOfRoom>();
 }
 
-/// Show the time of the oldest and the newest message, and the limits.
+/// Show the retention limits and the times of the oldest and newest messages.
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// Address, such as alice@localhost; or a host.
+    /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
 }
@@ -65,13 +65,13 @@ fn limits_lines(limits: &ArchiveLimits) -> String {
     )
 }
 
-/// Search the messages of a user, newest first. The audit log records each search.
+/// Search a user's messages, newest first. Each search is recorded in the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct Search {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
-    /// Only messages with this address.
+    /// Only messages exchanged with this JID.
     #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
     #[command(flatten)]
@@ -90,12 +90,12 @@ impl Handmade for Search {
     }
 }
 
-/// Search the messages of a room, newest first. The audit log records each search.
+/// Search a room's messages, newest first. Each search is recorded in the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct SearchRoom {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
-    /// Only messages of this address.
+    /// Only messages from this JID.
     #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
     #[command(flatten)]
@@ -141,7 +141,7 @@ impl Filter {
         let found = client.call_for_pages(search, self.limit).await?;
         client
             .output
-            .table(&found.messages, ["TIME", "", "ADDRESS", "TEXT"], |message| {
+            .table(&found.messages, ["TIME", "", "JID", "TEXT"], |message| {
                 let direction = if message.is_sent { "to" } else { "from" };
                 [
                     time_text(message.at),
@@ -153,16 +153,16 @@ impl Filter {
     }
 }
 
-/// Set how long messages are kept, for an account or for all accounts of a host.
+/// Set message retention for an account, or for all accounts on a host.
 #[derive(Debug, Args)]
 pub(crate) struct Limit {
-    /// Address, such as alice@localhost; or a host.
+    /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
-    /// Age at which messages are deleted; 0: never.
+    /// Delete messages after this many days. 0 keeps them forever.
     #[arg(long, value_name = "DAYS")]
     days: Option<u32>,
-    /// Maximum number of messages of an account; 0: no limit.
+    /// Maximum number of messages per account. 0 means no limit.
     #[arg(long, value_name = "NUMBER")]
     messages: Option<u32>,
 }
@@ -171,12 +171,12 @@ impl Handmade for Limit {
     const COMMAND: &str = "archive.limit";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        // Without a value, the limit of the host or the general one counts.
+        // An omitted limit falls back to the host's or the server-wide value.
         let body = ArchiveLimits {
             keep_days: self.days,
             max_messages: self.messages,
         };
-        let done = format!("{} has new limits; the next hourly clean-up applies them", self.address);
+        let done = format!("{} has new limits; they take effect at the next hourly cleanup", self.address);
         match self.address {
             jid if jid.contains('@') => client.print(&SetArchiveLimits { jid, body }, |()| done).await,
             host => client.print(&SetHostArchiveLimits { host, body }, |()| done).await,
@@ -184,10 +184,10 @@ impl Handmade for Limit {
     }
 }
 
-/// Delete the archive of an account.
+/// Delete an account's message archive.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
@@ -199,15 +199,15 @@ impl Handmade for Delete {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         self.confirmation
-            .require(&format!("Delete the archived messages of {}?", self.address))?;
+            .require(&format!("Delete the archived messages for {}?", self.address))?;
         client.print(&DeleteArchive { jid: self.address }, deleted).await
     }
 }
 
-/// Delete all messages of a room.
+/// Delete all messages in a room.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteOfRoom {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
     #[command(flatten)]
     confirmation: Confirmation,
@@ -218,7 +218,7 @@ impl Handmade for DeleteOfRoom {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         self.confirmation
-            .require(&format!("Delete all messages of {}?", self.room))?;
+            .require(&format!("Delete all messages in {}?", self.room))?;
         client.print(&DeleteRoomArchive { room: self.room }, deleted).await
     }
 }

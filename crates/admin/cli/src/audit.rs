@@ -1,4 +1,4 @@
-//! `hearth audit`
+//! The `hearth audit` command.
 
 use clap::Args;
 use ops::{Printout, audit::ListAuditLog, or_dash, properties::beginning, time_text};
@@ -9,7 +9,7 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Audit>();
 }
 
-/// List what administrators have done, latest first. Texts match any part of a value, case-sensitively.
+/// List administrator actions, newest first. Text filters match substrings and are case-sensitive.
 ///
 /// Long values are abbreviated; --json prints them in full.
 #[derive(Debug, Args)]

@@ -1,4 +1,4 @@
-//! `hearth backup`
+//! The `hearth backup` commands.
 
 use std::{
     path::{Path, PathBuf},
@@ -28,18 +28,18 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Restore>();
 }
 
-/// Interval between two requests for the progress of the server's work.
+/// How often to poll a running backup or restore.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Save everything in one file, while the server runs: accounts, messages, uploaded files, settings and keys.
+/// Back up accounts, messages, uploaded files, properties and keys to a single file, without stopping the server.
 ///
-/// The backup does not contain the configuration file, or the files that it names. The commands below are for the backups
-/// that the servers keep.
+/// The backup does not include the configuration file or the files it references. The subcommands manage the backups
+/// stored by the server.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// New file for the backup. A hyphen means standard output.
+    /// File to create, or - for standard output.
     file: PathBuf,
-    /// Leave out uploaded files.
+    /// Omit uploaded files.
     #[arg(long)]
     without_files: bool,
 }
@@ -49,11 +49,11 @@ impl Handmade for Save {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let files = Some(!self.without_files);
-        save(client, &CreateBackup { files }, &self.file, "has everything").await
+        save(client, &CreateBackup { files }, &self.file, "was written").await
     }
 }
 
-/// Make a backup at the place of the automatic ones, and check it.
+/// Create and verify a backup, using the same destination as automatic backups.
 #[derive(Debug, Args)]
 struct Now {}
 
@@ -66,10 +66,10 @@ impl Handmade for Now {
     }
 }
 
-/// Read a backup again, to check that it is still there and undamaged.
+/// Verify that a stored backup still exists and is intact.
 #[derive(Debug, Args)]
 struct Check {
-    /// Name from the list.
+    /// Backup name, as shown by `hearth backup list`.
     backup: String,
 }
 
@@ -82,12 +82,12 @@ impl Handmade for Check {
     }
 }
 
-/// Copy a backup of the list to a file, from whichever server or bucket has it.
+/// Download a stored backup from whichever node or bucket holds it.
 #[derive(Debug, Args)]
 struct Fetch {
-    /// Name from the list.
+    /// Backup name, as shown by `hearth backup list`.
     backup: String,
-    /// New file for the backup. A hyphen means standard output.
+    /// File to create, or - for standard output.
     file: PathBuf,
 }
 
@@ -105,15 +105,15 @@ impl Handmade for Fetch {
     }
 }
 
-/// Restore one account or room while the servers run. Only what is missing is added.
+/// Restore one account or room while the server is running. Only missing data is added.
 ///
-/// `hearth restore` restores a whole backup.
+/// To restore an entire backup, use `hearth restore`.
 #[derive(Debug, Args)]
 struct Restore {
-    /// Address of the account, or the whole address of the room.
+    /// JID of the account or room. A room JID must include its domain.
     #[arg(value_name = "ACCOUNT")]
     address: String,
-    /// Name of the backup [default: the newest good one].
+    /// Backup name [default: the newest good backup].
     #[arg(long, value_name = "BACKUP")]
     from: Option<String>,
     #[command(flatten)]
@@ -129,12 +129,13 @@ impl Handmade for Restore {
         let plan = client.call(&PlanRestore { address, backup }).await?;
         let effects = plan.effects.iter().chain(&plan.warning).map(ToString::to_string);
         let question = format!(
-            "Restore {} from the backup of {}?",
+            "Restore {} from the backup taken {}?",
             plan.address,
             time_text(plan.backup.started_at)
         );
         self.confirmation
             .require(&effects.chain([question]).collect::<Vec<_>>().join("\n"))?;
+
         let request = StartRestore {
             address: plan.address,
             backup: Some(plan.backup.name),
@@ -145,19 +146,20 @@ impl Handmade for Restore {
             tokio::time::sleep(INTERVAL).await;
             let mut all = client.call(&ListRestores {}).await?.restores.into_iter();
             let found = all.find(|other| other.started_at == restore.started_at);
-            restore = found.ok_or_else(|| Failure::Operation("the restore is no longer in the list".to_owned()))?;
+            restore = found.ok_or_else(|| Failure::Operation("the restore is no longer listed".to_owned()))?;
         }
+
         let summary = restore
             .summary
             .iter()
-            .map(|summary| format!("{} is restored; {summary}", restore.address));
+            .map(|summary| format!("{} restored; {summary}", restore.address));
         let printout: Printout = summary.chain(restore.notes.iter().map(ToString::to_string)).collect();
         let failure = restore.failure.as_ref().map(ToString::to_string);
         client.output.print(&restore, printout.with_failure(failure))
     }
 }
 
-/// Waits until the server has written and checked a backup, and prints the result.
+/// Polls until the server has finished writing or verifying a backup, then prints the result.
 async fn wait_for(client: &mut Client, mut backup: Backup) -> Result<(), Failure> {
     while backup.is_busy {
         tokio::time::sleep(INTERVAL).await;
@@ -170,7 +172,7 @@ async fn wait_for(client: &mut Client, mut backup: Backup) -> Result<(), Failure
     client.output.print(&backup, printout)
 }
 
-/// Writes the result of a request to a new file.
+/// Streams a backup to a new file, or to standard output if `path` is `-`.
 async fn save<O>(client: &mut Client, request: &O, path: &Path, outcome: &str) -> Result<(), Failure>
 where
     O: Operation<Output = Download> + Serialize,
@@ -178,13 +180,14 @@ where
     let (file, is_standard_output) = (path.display(), path == Path::new("-"));
     if !is_standard_output && path.exists() {
         return Err(Failure::Operation(format!(
-            "{file} exists already: choose another name"
+            "{file} already exists: choose another name"
         )));
     }
     if let Some(directory) = missing_directory(path) {
-        let why = format!("there is no directory {}: create it first", directory.display());
+        let why = format!("directory {} does not exist: create it first", directory.display());
         return Err(Failure::Operation(why));
     }
+
     let backup = client.download(request).await?;
     if is_standard_output {
         copy_download(backup, &mut tokio::io::stdout()).await?;
@@ -192,15 +195,15 @@ where
     }
     let bytes = save_backup(backup, path).await?;
     let done = format!(
-        "{file} {outcome}, {bytes} bytes. Keep it as safe as a password: whoever has it can read all messages, and \
-         imitate this server."
+        "{file} {outcome}, {bytes} bytes. Protect it like a password: anyone who has it can read all messages and \
+         impersonate this server."
     );
     client
         .output
         .print(&json!({ "file": file.to_string(), "bytes": bytes }), done)
 }
 
-/// The directory of a new file, if it does not exist.
+/// Returns the parent directory of `file` if that directory does not exist.
 fn missing_directory(file: &Path) -> Option<&Path> {
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty())?;
     matches!(directory.try_exists(), Ok(false)).then_some(directory)

@@ -1,4 +1,4 @@
-//! `hearth certificate`: the commands that read files, and those for automatic certificates.
+//! The `hearth certificate` commands that read local files or manage ACME.
 
 use std::{
     fs::File,
@@ -21,19 +21,19 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Order>();
 }
 
-/// Import a certificate from an authority. It is used at once, for new connections.
+/// Import a CA-issued certificate. It applies to new connections immediately.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// Certificate chain, PEM: the server's certificate first, then each issuer.
+    /// PEM certificate chain: the server's certificate first, followed by each issuer.
     #[arg(long, value_name = "FILE")]
     chain: PathBuf,
-    /// Private key, PEM. Default: the key of the open signing request, or of the certificate in use.
+    /// PEM private key. Default: the key of the pending signing request, or the current key.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Host to import it for. Default: every host that it names.
+    /// Host to import the certificate for. Default: every host that it covers.
     #[arg(long)]
     host: Option<String>,
-    /// Import it on all servers of the cluster, also on those that join later.
+    /// Import the certificate on all cluster nodes, including those that join later.
     #[arg(long = "all-nodes")]
     everywhere: bool,
 }
@@ -53,28 +53,26 @@ impl Handmade for Import {
     }
 }
 
-/// Turn on automatic certificates: order and renew them.
+/// Enable automatic certificate issuance and renewal (ACME).
 #[derive(Debug, Args)]
 pub(crate) struct On {
-    /// URL of the authority's ACME directory. Default: the property acme.directory_url, initially Let's Encrypt.
-    #[arg(long, value_name = "ADDRESS")]
+    /// The CA's ACME directory URL. Default: the acme.directory_url property, initially Let's Encrypt.
+    #[arg(long, value_name = "URL")]
     directory: Option<String>,
-    /// Mail address for messages from the authority.
-    #[arg(long, value_name = "MAIL")]
+    /// Email address for notices from the CA.
+    #[arg(long, value_name = "EMAIL")]
     contact: Option<String>,
-    /// Host to order certificates for; may be given several times. Default: the property acme.hosts, initially all
-    /// hosts.
+    /// Host to order certificates for. May be repeated. Default: the acme.hosts property, initially all hosts.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Option<Vec<String>>,
-    /// ID of the key for external account binding (EAB), from the authority.
+    /// Key ID for external account binding (EAB), provided by the CA.
     #[arg(long, value_name = "ID")]
     eab_key_id: Option<String>,
-    /// File with that key, in base64.
+    /// File containing the base64-encoded EAB key.
     #[arg(long, value_name = "FILE")]
     eab_key_file: Option<PathBuf>,
-    /// URL of the authority's terms of service, to confirm that you agree to them. Without it, the command prints the
-    /// URL.
-    #[arg(long, value_name = "ADDRESS")]
+    /// Accept the CA's terms of service by passing their URL. If omitted, the command prints the URL.
+    #[arg(long, value_name = "URL")]
     agree_terms: Option<String>,
 }
 
@@ -98,7 +96,7 @@ impl Handmade for On {
     }
 }
 
-/// Turn off automatic certificates. Existing ones stay in use.
+/// Disable automatic certificates (ACME). Existing certificates remain in use.
 #[derive(Debug, Args)]
 pub(crate) struct Off {}
 
@@ -113,7 +111,7 @@ impl Handmade for Off {
 /// Order a host's certificate now, even if it is not due.
 #[derive(Debug, Args)]
 pub(crate) struct Order {
-    /// Domain of the host.
+    /// The host's domain.
     host: String,
 }
 
@@ -126,9 +124,9 @@ impl Handmade for Order {
     }
 }
 
-/// Reads a text file. Reading stops just above the maximum length of a chain.
+/// Reads a text file up to one byte past the PEM size limit, so that the server rejects oversized input.
 fn read(path: &Path) -> Result<String, Failure> {
-    let failed = |why: String| Failure::Operation(format!("{} cannot be read: {why}", path.display()));
+    let failed = |why: String| Failure::Operation(format!("failed to read {}: {why}", path.display()));
     let file = File::open(path).map_err(|error| failed(error.to_string()))?;
     let mut text = String::new();
     let most = PEM_BYTES_MAX as u64 + 1;

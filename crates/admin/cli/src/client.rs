@@ -1,4 +1,4 @@
-//! The client of the REST API. It turns the request of an operation into HTTP, by the operation's route.
+//! REST API client. Converts each operation into an HTTP request according to its route.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -21,54 +21,54 @@ use tokio::net::UnixStream;
 
 use crate::{Failure, Output};
 
-/// Sends the requests of a command, and prints their results.
+/// Sends a command's requests and prints the results.
 pub struct Client {
     connection: Connection,
-    /// The format of what is printed.
+    /// Selects text or JSON output.
     pub output: Output,
     /// Deprecation notices already printed. A command may repeat a request, for example to paginate.
     printed_notices: HashSet<String>,
 }
 
-/// The way to the REST API.
+/// Transport used to reach the REST API.
 pub enum Connection {
     /// The control socket of a running server.
     Server(SendRequest<String>),
-    /// Another process that works on the database, while no server runs.
+    /// A helper process that accesses the database directly while the server is stopped.
     Process(SendRequest<String>),
-    /// This process works on the database, for this user.
+    /// An in-process API that accesses the database directly, as the given actor.
     Database(LocalApi, Actor),
 }
 
 type BodyError = Box<dyn std::error::Error + Send + Sync>;
 type ResponseBody = UnsyncBoxBody<Bytes, BodyError>;
 
-/// Timeout for a request to the running server, which completes a change even after that.
+/// Timeout for requests to a running server. The server still completes a change after the client times out.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum size of a response: several times a page of accounts with their keys.
+/// Response size limit, several times the size of a full page of exported accounts.
 const RESPONSE_BYTES_MAX: usize = 80 * 1024 * 1024;
 
 impl Connection {
-    /// Connects to the control socket; `None` if no server listens.
+    /// Connects to the control socket, or returns `None` if no server is listening.
     pub async fn to_server(socket: &std::path::Path) -> Option<Self> {
         let stream = UnixStream::connect(socket).await.ok()?;
         Self::handshake(stream).await.ok().map(Self::Server)
     }
 
-    /// Starts HTTP on a connection.
+    /// Performs the HTTP/1 handshake and spawns the connection driver.
     ///
     /// # Errors
-    /// If the connection fails.
+    /// Fails if the connection breaks during the handshake.
     pub async fn handshake(stream: UnixStream) -> hyper::Result<SendRequest<String>> {
         let (requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // An error of the connection is also an error of the request.
+        // The task's result can be ignored, because connection errors also fail the request.
         tokio::spawn(connection);
         Ok(requests)
     }
 }
 
 impl Client {
-    /// A client on this connection.
+    /// Creates a client that uses an established connection.
     #[must_use]
     pub fn new(connection: Connection, output: Output) -> Self {
         Self {
@@ -78,7 +78,8 @@ impl Client {
         }
     }
 
-    /// Fails if no server runs on the data directory. Without one, there are no sessions and no log.
+    /// Fails unless a server is running on the data directory. Used by commands that need live state, such as sessions
+    /// or logs.
     pub(crate) fn require_running(&self) -> Result<(), Failure> {
         match self.connection {
             Connection::Server(_) => Ok(()),
@@ -89,15 +90,15 @@ impl Client {
     /// Runs an operation.
     ///
     /// # Errors
-    /// If the server refuses it, or does not answer.
+    /// Fails if the server rejects the request or does not respond.
     pub async fn call<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
         Ok(self.try_call(request).await??)
     }
 
-    /// Runs an operation. If the server refuses it, returns the reason.
+    /// Runs an operation, returning a rejection by the server as the inner error.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn try_call<O: JsonOperation>(&mut self, request: &O) -> Result<Result<O::Output, Problem>, Failure> {
         match self.send(O::ROUTE, &json!(request)).await? {
             Ok(result) => read(result).map(Ok),
@@ -105,7 +106,7 @@ impl Client {
         }
     }
 
-    /// Runs an operation, and prints the result as `describe` says.
+    /// Runs an operation and prints the result, using `describe` for text output.
     pub(crate) async fn print<O: JsonOperation, P: Into<Printout>>(
         &mut self,
         request: &O,
@@ -115,7 +116,7 @@ impl Client {
         self.output.print(&result, describe(&result))
     }
 
-    /// Runs an operation. Of a list, it reads pages until it has `most` entries, and joins them.
+    /// Runs an operation. If the result is paginated, fetches and merges pages until it has `most` entries.
     pub(crate) async fn call_for_pages<O: JsonOperation>(
         &mut self,
         request: &O,
@@ -124,7 +125,7 @@ impl Client {
         read(self.pages(O::ROUTE, json!(request), most).await?)
     }
 
-    /// Like [`Client::call_for_pages`], for all pages.
+    /// Like [`Client::call_for_pages`], but fetches every page.
     pub(crate) async fn call_for_all<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
         self.call_for_pages(request, usize::MAX).await
     }
@@ -133,9 +134,10 @@ impl Client {
         if let Some(limit) = fields.get_mut("limit") {
             *limit = most.clamp(1, PAGE_MAX as usize).into();
         }
+
         let mut all = self.send(route, &fields).await??;
         while let Some(next) = all.get("next").filter(|next| !next.is_null() && entries(&all) < most) {
-            // A search has a body, and goes back in time.
+            // Paginated routes with a body are searches, which page backward in time.
             let cursor = if route.body.is_some() { "before" } else { "after" };
             match fields.get_mut("body") {
                 Some(body) => body[cursor] = next.clone(),
@@ -149,6 +151,7 @@ impl Client {
                 }
             }
         }
+
         let lists = all.as_object_mut().into_iter().flat_map(Map::values_mut);
         lists
             .filter_map(Value::as_array_mut)
@@ -156,7 +159,7 @@ impl Client {
         Ok(all)
     }
 
-    /// Runs an operation whose result is too long for the memory.
+    /// Runs an operation and streams its result, which may be too large to buffer.
     pub(crate) async fn download<O: Operation<Output = Download> + Serialize>(
         &mut self,
         request: &O,
@@ -168,15 +171,15 @@ impl Client {
         Ok(response.into_body().into_data_stream())
     }
 
-    /// Domains of all hosts, the default host first.
+    /// Returns the domains of all hosts, starting with the default host.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn hosts(&mut self) -> Result<Vec<String>, Failure> {
         Ok(self.call(&ShowServer {}).await?.hosts)
     }
 
-    /// The chosen host, or all hosts.
+    /// Returns `chosen`, defaulting to all hosts.
     pub(crate) async fn host_or_all(&mut self, chosen: Option<String>) -> Result<Vec<String>, Failure> {
         match chosen {
             Some(host) => Ok(vec![host]),
@@ -184,25 +187,25 @@ impl Client {
         }
     }
 
-    /// The chosen host, or the first one.
+    /// Returns `chosen`, defaulting to the first host.
     pub(crate) async fn host_or_first(&mut self, chosen: Option<String>) -> Result<String, Failure> {
         Ok(self.host_or_all(chosen).await?.into_iter().next().unwrap_or_default())
     }
 
-    /// The chosen host, or the only one. `None` if there are several.
+    /// Returns `chosen`, defaulting to the only host. Returns `None` if that would be ambiguous.
     pub(crate) async fn host_or_only(&mut self, chosen: Option<String>) -> Result<Option<String>, Failure> {
         let mut hosts = self.host_or_all(chosen).await?;
-        Ok(hosts.pop().filter(|_| hosts.is_empty()))
+        Ok(if hosts.len() == 1 { hosts.pop() } else { None })
     }
 
-    /// Sends the fields of a request. A response without content is null.
+    /// Sends a request and parses the JSON response. An empty body becomes `null`.
     async fn send(&mut self, route: Route, fields: &Value) -> Result<Result<Value, Problem>, Failure> {
         let timeout = match self.connection {
             Connection::Server(_) => RESPONSE_TIMEOUT,
-            // The work would end with this process.
+            // Timing out would exit this process and abort the work.
             _ => Duration::MAX,
         };
-        let too_late = |_| Failure::Operation(format!("the server took longer than {} s", timeout.as_secs()));
+        let too_late = |_| Failure::Operation(format!("the server did not respond within {} s", timeout.as_secs()));
         let response = async {
             let response = self.exchange(http_request(route, fields)?).await?;
             self.print_deprecation_notices(response.headers());
@@ -224,7 +227,7 @@ impl Client {
         }
     }
 
-    /// Sends a request, and returns the response.
+    /// Sends a raw HTTP request over the connection.
     async fn exchange(&mut self, request: Request<String>) -> Result<Response<ResponseBody>, Failure> {
         match &mut self.connection {
             Connection::Server(server) | Connection::Process(server) => {
@@ -234,7 +237,8 @@ impl Client {
                 };
                 let no_answer = |error| {
                     Failure::Operation(format!(
-                        "the running server did not answer; is it stopping, or of another version? ({error})"
+                        "the running server did not respond; it may be shutting down or running a different \
+                         version ({error})"
                     ))
                 };
                 Ok(sent.map_err(no_answer)?.map(boxed))
@@ -244,13 +248,14 @@ impl Client {
     }
 }
 
-/// Puts each field of a request into the path, the query or the body.
+/// Builds the HTTP request, placing each field in the path, query or body as the route specifies.
 fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure> {
     let Some(path) = api::path_of(route.path, fields) else {
-        // Often it is a shell variable that is not set.
-        let why = "an argument is empty: this command needs a name or an address there";
+        // Usually caused by an unset shell variable.
+        let why = "an argument is empty: expected a name or JID";
         return Err(Failure::Usage(why.to_owned()));
     };
+
     let others = fields.as_object().into_iter().flatten();
     let others = others.filter(|(name, _)| route.path_fields().all(|field| field != *name));
     let (body, query): (Vec<_>, Vec<_>) = others.partition(|(name, _)| route.has_in_body(name));
@@ -259,15 +264,16 @@ fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure
         None if route.body.is_none() => String::new(),
         None => Value::from_iter(body.into_iter().map(|(name, value)| (name, value.clone()))).to_string(),
     };
+
     let request = Request::builder()
         .method(route.method.name())
         .uri(path + &api::query_of(query.into_iter()))
         .header(HOST, "localhost")
         .header(CONTENT_TYPE, "application/json");
-    Ok(request.body(body).context("this request cannot be sent")?)
+    Ok(request.body(body).context("failed to build the request")?)
 }
 
-/// Number of entries in the longest list of a result.
+/// Returns the length of the longest list in a result.
 fn entries(result: &Value) -> usize {
     let lists = result
         .as_object()
@@ -287,7 +293,7 @@ where
 
 async fn read_body(response: Response<ResponseBody>) -> Result<Value, Failure> {
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| anyhow!(error).context("the response is incomplete or too long"))?;
+    let body = body.map_err(|error| anyhow!(error).context("the response is incomplete or too large"))?;
     match &body.to_bytes()[..] {
         [] => Ok(Value::Null),
         json => serde_json::from_slice(json).map_err(other_version),
@@ -299,6 +305,6 @@ fn read<T: DeserializeOwned>(json: Value) -> Result<T, Failure> {
 }
 
 fn other_version<E>(_: E) -> Failure {
-    let why = "the running server has another version: use the `hearth` program of that version";
+    let why = "the server is running a different version: use the matching `hearth` binary";
     Failure::Operation(why.to_owned())
 }

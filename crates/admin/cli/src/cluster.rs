@@ -1,4 +1,4 @@
-//! `hearth cluster`
+//! The `hearth cluster` commands.
 
 use clap::Args;
 use ops::{
@@ -16,7 +16,7 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Caches>();
 }
 
-/// Enable clustering for all servers that share the database, and wait until this one has joined.
+/// Enable clustering on all nodes that share the database, and wait for this node to join.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {}
 
@@ -28,7 +28,7 @@ impl Handmade for Enable {
     }
 }
 
-/// Disable clustering for all servers that share the database, and wait until this one has left.
+/// Disable clustering on all nodes that share the database, and wait for this node to leave.
 #[derive(Debug, Args)]
 pub(crate) struct Disable {}
 
@@ -48,7 +48,7 @@ async fn switch(enabled: bool, client: &mut Client) -> Result<(), Failure> {
     }
 }
 
-/// List the servers that share the database.
+/// List the nodes that share the database.
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {}
 
@@ -58,7 +58,7 @@ impl Handmade for Nodes {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let (list, cluster) = (client.call(&ListNodes {}).await?, client.call(&ShowCluster {}).await?);
         let headings = [
-            "NODE", "NAME", "ADDRESS", "VERSION", "STATE", "SENIOR", "SESSIONS", "JOINED",
+            "NODE", "NAME", "ADDRESS", "VERSION", "STATE", "LEADER", "SESSIONS", "JOINED",
         ];
         let mut table = Printout::table(&list.nodes, headings, node_row);
         table
@@ -75,7 +75,7 @@ fn node_row(node: &Node) -> [String; 8] {
         or_dash(node.addresses.first()),
         node.version.clone(),
         match node.slow.as_ref().map(|slow| slow.waits_for) {
-            Some(SlowCause::Processor) => format!("{}, slow (processor)", node.state),
+            Some(SlowCause::Processor) => format!("{}, slow (CPU)", node.state),
             Some(SlowCause::Database) => format!("{}, slow (database)", node.state),
             None => node.state.to_string(),
         },
@@ -85,7 +85,7 @@ fn node_row(node: &Node) -> [String; 8] {
     ]
 }
 
-/// List this server's statistics of the clustered caches.
+/// Show this node's statistics for the clustered caches.
 #[derive(Debug, Args)]
 pub(crate) struct Caches {}
 
@@ -103,7 +103,7 @@ impl Handmade for Caches {
         if cluster.members > 1 {
             table.note = cluster
                 .name
-                .map(|name| format!("showing only the statistics of node {name}"));
+                .map(|name| format!("showing statistics for node {name} only"));
         }
         client.output.print(&(), table)
     }

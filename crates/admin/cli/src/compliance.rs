@@ -1,4 +1,4 @@
-//! `hearth compliance search` and `export`
+//! The `hearth compliance search` and `hearth compliance export` commands.
 
 use clap::Args;
 use ops::{
@@ -14,10 +14,10 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Export>();
 }
 
-/// Search the messages of all accounts and rooms of a host, newest first. The audit log records each search.
+/// Search messages across all accounts and rooms on a host, newest first. Each search is recorded in the audit log.
 #[derive(Debug, Args)]
 struct Search {
-    /// Domain of the host.
+    /// The host's domain.
     host: String,
     #[command(flatten)]
     filter: ComplianceFilter,
@@ -50,12 +50,12 @@ impl Handmade for Search {
     }
 }
 
-/// Print messages as CSV, oldest first: time, sender, recipient, text and the whole stanza.
+/// Export messages as CSV, oldest first: time, sender, recipient, body and full stanza.
 ///
-/// The audit log records each export.
+/// Each export is recorded in the audit log.
 #[derive(Debug, Args)]
 struct Export {
-    /// Domain of the host.
+    /// The host's domain.
     host: String,
     #[command(flatten)]
     filter: ComplianceFilter,
@@ -68,7 +68,7 @@ impl Handmade for Export {
         let (Self { host, filter }, mut out) = (self, tokio::io::stdout());
         let mut parts = client.download(&ExportCompliance { host, filter }).await?;
         while let Some(part) = futures_util::StreamExt::next(&mut parts).await {
-            let incomplete = |error| Failure::Operation(format!("the export is not complete: {error}"));
+            let incomplete = |error| Failure::Operation(format!("the export is incomplete: {error}"));
             out.write_all(&part.map_err(incomplete)?).await?;
         }
         Ok(out.flush().await?)

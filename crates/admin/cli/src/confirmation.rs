@@ -1,4 +1,4 @@
-//! Confirmation by the user, before something is deleted.
+//! Confirmation prompts for destructive commands.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -6,34 +6,35 @@ use clap::Args;
 
 use super::Failure;
 
-/// Option that replaces the confirmation.
+/// The `--yes` flag, which skips the confirmation prompt.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Confirmation {
-    /// Do not ask before it is done.
+    /// Do not prompt for confirmation.
     #[arg(long)]
     yes: bool,
 }
 
 impl Confirmation {
-    /// Asks on the terminal.
+    /// Prompts on the terminal, unless `--yes` was passed.
     ///
     /// # Errors
-    /// If the answer is not yes, or there is no terminal.
+    /// Fails if the user declines or standard input is not a terminal.
     pub fn require(self, question: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            let hint = format!("{question} There is no terminal to ask: give --yes");
+            let hint = format!("{question} Cannot prompt without a terminal: pass --yes");
             return Err(Failure::Usage(hint));
         }
+
         eprint!("{question} [y/N] ");
         let _ = io::stderr().flush();
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer);
         match read {
             Ok(_) if is_yes(&answer) => Ok(()),
-            _ => Err(Failure::Operation("nothing was done".to_owned())),
+            _ => Err(Failure::Operation("aborted; no changes were made".to_owned())),
         }
     }
 }

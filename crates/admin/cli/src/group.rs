@@ -1,4 +1,4 @@
-//! `hearth group`
+//! The `hearth group` commands.
 
 use clap::Args;
 use ops::{
@@ -26,17 +26,17 @@ pub(crate) fn declare(commands: &mut Commands) {
 /// Name and host of a group.
 #[derive(Debug, Args)]
 struct GroupArgs {
-    /// Name of the group.
+    /// Group name.
     group: String,
-    /// Host of the group.
+    /// Host that the group belongs to.
     #[arg(long)]
     host: String,
 }
 
-/// List the groups of a host, or of all hosts.
+/// List the groups on one host or on all hosts.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only groups of this host.
+    /// Only groups on this host.
     #[arg(long)]
     host: Option<String>,
 }
@@ -88,7 +88,7 @@ impl Handmade for Show {
         let members = client.call_for_all(&request).await?.members;
         let description = Some(group.description.clone()).filter(|description| !description.is_empty());
         let lines = members.iter().map(|member| match member.is_admin {
-            true => format!("{} (administrator of the group)", member.jid),
+            true => format!("{} (group administrator)", member.jid),
             false => member.jid.clone(),
         });
         let printout: Printout = [line(&group)].into_iter().chain(description).chain(lines).collect();
@@ -107,7 +107,7 @@ fn line(group: &Group) -> String {
 pub(crate) struct Add {
     #[command(flatten)]
     which: GroupArgs,
-    /// Name in rosters. Default: the name of the group.
+    /// Name shown in rosters. Default: the group name.
     #[arg(long, default_value = "")]
     display_name: String,
     /// Description for administrators.
@@ -132,7 +132,7 @@ impl Handmade for Add {
     }
 }
 
-/// Delete a group. The accounts of its members stay.
+/// Delete a group. Its members' accounts are kept.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
@@ -149,18 +149,18 @@ impl Handmade for Delete {
     }
 }
 
-/// Set whose rosters show the members of a group.
+/// Choose whose rosters include a group's members.
 #[derive(Debug, Args)]
 pub(crate) struct Share {
     #[command(flatten)]
     which: GroupArgs,
-    /// Rosters that show the members.
+    /// Users whose rosters include the members.
     #[arg(long)]
     with: Shown,
-    /// Group whose members see this one, for --with groups; may be given several times.
+    /// With --with groups, a group whose members see this group. May be repeated.
     #[arg(long, required_if_eq("with", "groups"))]
     viewer: Vec<String>,
-    /// New name in rosters.
+    /// New name to show in rosters.
     #[arg(long)]
     display_name: Option<String>,
 }
@@ -171,7 +171,7 @@ impl Handmade for Share {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         if !self.with.has_viewers() && !self.viewer.is_empty() {
             return Err(Failure::Usage(
-                "--viewer goes only with --with groups or other-groups".to_owned(),
+                "--viewer requires --with groups or other-groups".to_owned(),
             ));
         }
         let GroupArgs { host, group } = self.which;
@@ -195,10 +195,10 @@ impl Handmade for Share {
 pub(crate) struct NewMembers {
     #[command(flatten)]
     which: GroupArgs,
-    /// Address or name, such as alice@localhost or alice.
+    /// JID or username, such as alice@localhost or alice.
     #[arg(required = true)]
     members: Vec<String>,
-    /// Make them administrators of the group, who may add their own contacts and remove members.
+    /// Also make them group administrators, who can add their own contacts and remove members.
     #[arg(long)]
     admin: bool,
 }
@@ -208,12 +208,13 @@ impl Handmade for NewMembers {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let GroupArgs { host, group } = self.which;
-        // The server would refuse only the part with the empty one.
+        // Check up front, because the server would reject only the batch that contains the empty JID.
         if self.members.iter().any(|member| member.trim().is_empty()) {
             return Err(Failure::Operation(
-                "One of the addresses is empty. Nothing was added.".to_owned(),
+                "One of the JIDs is empty. Nothing was added.".to_owned(),
             ));
         }
+
         let mut added = AddedMembers::default();
         for (index, members) in self.members.chunks(BULK_LINES_MAX).enumerate() {
             let request = AddMembers {
@@ -236,11 +237,12 @@ impl Handmade for NewMembers {
                 added.refused.push(refused);
             }
         }
-        let counts = format!("added: {}; there already: {}", added.added, added.already);
+
+        let counts = format!("added: {}; already members: {}", added.added, added.already);
         let refused = added
             .refused
             .iter()
-            .map(|it| format!("refused: {}: {}", it.jid, it.reason));
+            .map(|it| format!("rejected: {}: {}", it.jid, it.reason));
         let printout: Printout = [counts].into_iter().chain(refused).collect();
         let failure = (!added.refused.is_empty()).then_some("not all accounts were added");
         client.output.print(&added, printout.with_failure(failure))
@@ -252,7 +254,7 @@ impl Handmade for NewMembers {
 pub(crate) struct RemoveMembers {
     #[command(flatten)]
     which: GroupArgs,
-    /// Address or name, such as alice@localhost or alice.
+    /// JID or username, such as alice@localhost or alice.
     #[arg(required = true)]
     members: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! `hearth host delete` and `hearth s2s block`
+//! The `hearth host delete` and `hearth s2s block` commands.
 
 use clap::Args;
 use ops::{
@@ -13,12 +13,12 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<BlockServer>();
 }
 
-/// Delete a domain with its groups, its accounts and all their data. This cannot be undone.
+/// Delete a virtual host, including its groups, accounts and all their data. This cannot be undone.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Domain, such as example.org.
     domain: String,
-    /// The domain again, to confirm the deletion.
+    /// Repeat the domain to confirm the deletion.
     #[arg(long, value_name = "DOMAIN")]
     confirm: String,
 }
@@ -30,7 +30,7 @@ impl Handmade for Delete {
         let Self { domain, confirm } = self;
         if domain != confirm {
             return Err(Failure::Usage(format!(
-                "nothing was deleted: --confirm {confirm} is not {domain}"
+                "nothing was deleted: --confirm {confirm} does not match {domain}"
             )));
         }
         let request = DeleteHost {
@@ -39,13 +39,13 @@ impl Handmade for Delete {
         };
         client
             .print(&request, |deleted| {
-                format!("{domain} is deleted, with {}", deleted.counts())
+                format!("{domain} deleted, with {}", deleted.counts())
             })
             .await
     }
 }
 
-/// Block a domain and its subdomains, as `hearth blocklist add` does.
+/// Block a domain and its subdomains. Equivalent to `hearth blocklist add`.
 #[derive(Debug, Args)]
 pub(crate) struct BlockServer {
     /// Domain, such as example.org.

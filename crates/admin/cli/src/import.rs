@@ -1,4 +1,5 @@
-//! `hearth import openfire`. The crate `import` reads the data in this process, which may read files that the server may not.
+//! The `hearth import openfire` command. Openfire's data is read in the CLI process, which may have access to files
+//! that the server does not.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -16,25 +17,25 @@ use ops::{Printout, one_line};
 
 use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
 
-/// Places that are printed for one reason.
+/// Maximum number of affected items listed per reason.
 const PLACES_MAX: usize = 50;
 
 pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Import>();
 }
 
-/// Take over an Openfire server from its database: accounts, contacts, groups, rooms, history and settings.
+/// Migrate from an Openfire database: accounts, rosters, groups, rooms, history and properties.
 ///
-/// It begins with a rehearsal, which changes nothing, and then asks. It never writes to Openfire's data. You can interrupt
-/// it, and run it again: it then takes over only what is new or has changed.
+/// The command performs a dry run first and then asks for confirmation. It never modifies Openfire's data. It is safe
+/// to interrupt and rerun: later runs import only new or changed data.
 #[derive(Args)]
 struct Import {
     #[command(flatten)]
     options: Options,
-    /// Only the rehearsal: print what will come, and what will not.
+    /// Report what would be imported and skipped, without importing anything.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
-    /// Import at once, without the rehearsal.
+    /// Import immediately, without a dry run.
     #[arg(long)]
     yes: bool,
 }
@@ -52,8 +53,9 @@ impl Handmade for Import {
                 return Ok(());
             }
             openfire.require_stopped().map_err(failure)?;
-            Confirmation::default().require(&format!("Import this to {}?", openfire.host()))?;
+            Confirmation::default().require(&format!("Import this data into {}?", openfire.host()))?;
         }
+
         let report = showing(&progress, openfire.transfer(client, false)).await?;
         client.output.print(&report, describe(&report))
     }
@@ -68,7 +70,8 @@ impl import::openfire::Target for Client {
     }
 }
 
-/// Shows the progress of some work on standard error: in one line on a terminal, and otherwise in a line now and then.
+/// Runs `work` while reporting progress on standard error. Updates a single line on a terminal, and otherwise prints a
+/// line every 10%.
 async fn showing<T>(progress: &Progress, work: impl Future<Output = Result<T, Text>>) -> Result<T, Failure> {
     let is_terminal = io::stderr().is_terminal();
     let (start, end) = if is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };
@@ -85,6 +88,7 @@ async fn showing<T>(progress: &Progress, work: impl Future<Output = Result<T, Te
             }
         }
     };
+
     let done = tokio::select! {
         done = work => done,
         never = show => never,
@@ -106,18 +110,19 @@ fn describe(report: &Report) -> String {
         ..
     } = report;
     let mut text = match is_rehearsal {
-        true => format!("Rehearsal: nothing was imported. Openfire (schema {schema}) has this for {host}.\n\n"),
-        false => format!("Openfire (schema {schema}) is imported to {host}.\n\n"),
+        true => format!("Dry run: nothing was imported. Openfire (schema {schema}) has the following data for {host}.\n\n"),
+        false => format!("Imported Openfire (schema {schema}) into {host}.\n\n"),
     };
+
     let counts: Vec<_> = report
         .counts
         .iter()
         .filter(|(_, count)| **count != Count::default())
         .collect();
-    let new = if *is_rehearsal { "WILL COME" } else { "CAME" };
+    let new = if *is_rehearsal { "TO IMPORT" } else { "IMPORTED" };
     let table = Printout::table(
         &counts,
-        ["", "IN OPENFIRE", new, "CAME EARLIER", "LEFT OUT", "DELETED THERE"],
+        ["", "IN OPENFIRE", new, "ALREADY IMPORTED", "SKIPPED", "DELETED IN OPENFIRE"],
         |(category, it)| {
             let [a, b, c, d, e] =
                 [it.found, it.new, it.unchanged, it.left_out, it.removed].map(|number| number.to_string());
@@ -125,12 +130,13 @@ fn describe(report: &Report) -> String {
         },
     );
     text += &table.text;
+
     let mut section = |heading: &str, lines: Vec<String>| {
         if !lines.is_empty() {
             text += &format!("\n\n{heading}\n{}", lines.join("\n"));
         }
     };
-    for (heading, is_loss) in [("Left out:", true), ("Different here:", false)] {
+    for (heading, is_loss) in [("Skipped:", true), ("Differences in Hearth:", false)] {
         let groups = report
             .notes
             .iter()

@@ -1,4 +1,4 @@
-//! `hearth invite` and `hearth account password-link`
+//! The `hearth invite` and `hearth account password-link` commands.
 
 use std::{fs, path::PathBuf};
 
@@ -22,35 +22,35 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<PasswordLinks>();
 }
 
-/// Note for links that others cannot open.
-const LOCAL_LINKS: &str = "only browsers on the server's own machine can open this: for others, set http.tls_listen to an \
-                           address that they can reach, or http.public_url to that of a proxy";
+/// Note printed when a link is not reachable from other machines.
+const LOCAL_LINKS: &str = "this link works only on the server's own machine: to share it, set http.tls_listen to a reachable socket \
+     address, or http.public_url to your proxy's URL";
 
-/// Print a link with which somebody creates an account. Also lists and revokes such invitations.
+/// Create an invitation link for a new account. The subcommands list and revoke invitations.
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// Host of the new accounts. Default: the first host.
+    /// Host to create the accounts on. Default: the first host.
     #[arg(long)]
     host: Option<String>,
-    /// Name of the new account. Default: the invited person chooses it.
+    /// Username for the new account. Default: chosen by the invitee.
     #[arg(long, default_value = "")]
     name: String,
-    /// Real name of the invited person.
+    /// The invitee's full name.
     #[arg(long, default_value = "")]
     full_name: String,
-    /// Email address of the invited person.
+    /// The invitee's email address.
     #[arg(long, default_value = "")]
     email: String,
-    /// Account that becomes a contact of the invited people, such as alice@localhost.
+    /// Account to add as a contact for each invitee, such as alice@localhost.
     #[arg(long, default_value = "", value_name = "ACCOUNT")]
     contact: String,
-    /// Group that the new accounts join; may be given several times.
+    /// Group to add the new accounts to. May be repeated.
     #[arg(long)]
     group: Vec<String>,
-    /// Number of people who can use the invitation, 1 to 1000.
+    /// Number of times the invitation can be used, 1 to 1000.
     #[arg(long, default_value_t = 1)]
     uses: u32,
-    /// Days until it expires, 1 to 365.
+    /// Days until the invitation expires, 1 to 365.
     #[arg(long, default_value_t = 7)]
     days: u32,
 }
@@ -73,16 +73,16 @@ impl Handmade for Invite {
     }
 }
 
-/// The links of a new invitation, one on each line. They cannot be shown again.
+/// Formats a new invitation's links, one per line. They cannot be retrieved later.
 fn links(created: &CreatedInvitation) -> Printout {
     let printout: Printout = [created.page.clone()].into_iter().chain(created.uri.clone()).collect();
     printout.with_note(created.is_local.then_some(LOCAL_LINKS))
 }
 
-/// List the valid invitations, latest first.
+/// List valid invitations, newest first.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only those of this host.
+    /// Only invitations for this host.
     #[arg(long)]
     host: Option<String>,
 }
@@ -99,7 +99,7 @@ impl Handmade for List {
             };
             invitations.extend(client.call_for_all(&request).await?.invitations);
         }
-        let headings = ["ID", "HOST", "FOR", "NAME", "ACCOUNT", "USES", "EXPIRES", "MADE BY"];
+        let headings = ["ID", "HOST", "FOR", "NAME", "ACCOUNT", "USES", "EXPIRES", "CREATED BY"];
         client.output.table(&invitations, headings, row)
     }
 }
@@ -122,13 +122,13 @@ fn row(invitation: &Invitation) -> [String; 8] {
     ]
 }
 
-/// Print links with which users set a new password.
+/// Create password reset links for users.
 #[derive(Debug, Args)]
 pub(crate) struct PasswordLinks {
-    /// Addresses, such as alice@localhost.
+    /// Account JIDs, such as alice@localhost.
     #[arg(value_name = "ACCOUNT", required_unless_present = "file")]
     addresses: Vec<String>,
-    /// File with more addresses, one on each line.
+    /// File containing additional JIDs, one per line.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Days until the links expire, 1 to 30.
@@ -152,11 +152,13 @@ impl Handmade for PasswordLinks {
             });
             return client.output.print(&(), table.with_failure(failure));
         }
+
         if let ([jid], None) = (self.addresses.as_slice(), &self.file) {
             return client
                 .print(&CreatePasswordLink { jid: jid.clone(), days }, links)
                 .await;
         }
+
         let (created, failure) = self.for_each(client, |jid| CreatePasswordLink { jid, days }).await?;
         let note = created.iter().any(|(_, link)| link.is_local).then_some(LOCAL_LINKS);
         let links = created.into_iter().map(|(jid, link)| PasswordLink {
@@ -171,7 +173,7 @@ impl Handmade for PasswordLinks {
     }
 }
 
-/// The link for one of several accounts.
+/// One row of output when links are created for several accounts.
 #[derive(Serialize)]
 struct PasswordLink {
     jid: String,
@@ -180,7 +182,7 @@ struct PasswordLink {
 }
 
 impl PasswordLinks {
-    /// Runs an operation for each address. Returns the results with their addresses, and the reasons for the others.
+    /// Runs an operation for each JID. Returns the successful results, and a combined error message for any failures.
     async fn for_each<O: JsonOperation>(
         &self,
         client: &mut Client,
@@ -196,12 +198,12 @@ impl PasswordLinks {
         Ok((results, (!problems.is_empty()).then(|| problems.join("\n"))))
     }
 
-    /// The addresses of the command line, and those in the file.
+    /// Collects the JIDs from the arguments and from `--file`.
     fn addresses(&self) -> Result<Vec<String>, Failure> {
         let mut addresses = self.addresses.clone();
         if let Some(path) = &self.file {
             let text = fs::read_to_string(path)
-                .map_err(|error| Failure::Usage(format!("{} cannot be read: {error}", path.display())))?;
+                .map_err(|error| Failure::Usage(format!("failed to read {}: {error}", path.display())))?;
             let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
             addresses.extend(lines.map(str::to_owned));
         }

@@ -1,16 +1,13 @@
-//! The command line: `hearth NOUN VERB`. A command sends requests to the REST API, and prints the result.
+//! The command-line interface, `hearth NOUN VERB`. Each command calls the REST API and prints the result.
 //!
-//! Most commands are not here: an operation in `ops` that implements [`ops::Command`] is one. This crate has those that
-//! stream, ask, read files, or need several operations.
+//! Most commands are generated from operations that implement [`ops::Command`]. This crate adds hand-written commands,
+//! one module per noun, for those that stream, prompt, read files or combine several operations.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the nouns, and all commands together | `tree` |
-//! | `alice` for `alice@example.org` | `short_names` |
-//! | the connection with the REST API | `client` |
-//! | text and JSON on standard output | `output` |
-//! | questions on the terminal | `confirmation`, `password` |
-//! | the hand-made commands of a noun | the file of this noun |
+//! - `tree`: the command tree.
+//! - `short_names`: expands `alice` to `alice@example.org`.
+//! - `client`: the REST client.
+//! - `output`: text and JSON output.
+//! - `confirmation`, `password`: interactive prompts.
 
 mod account;
 mod archive;
@@ -46,17 +43,17 @@ pub use output::Output;
 pub use short_names::with_full_names;
 pub use tree::Commands;
 
-/// Error that ends a command.
+/// An error that aborts a command.
 #[derive(Debug)]
 pub enum Failure {
     /// The operation failed: exit status 1.
     Operation(String),
-    /// The command line or the configuration is wrong, or the database does not fit: exit status 2.
+    /// The arguments or configuration are invalid, or the database is incompatible: exit status 2.
     Usage(String),
 }
 
 impl Failure {
-    /// Prints the error on standard error and returns the exit code.
+    /// Prints the error to standard error and returns the exit code.
     #[must_use]
     pub fn report(&self) -> ExitCode {
         let (text, status) = match self {

@@ -1,4 +1,4 @@
-//! `hearth log`
+//! The `hearth log` command.
 
 use std::time::Duration;
 
@@ -16,28 +16,28 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Log>();
 }
 
-/// Interval between two requests for new lines.
+/// How often `--follow` polls for new lines.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Print the latest log lines of all servers, ordered by time.
+/// Print recent log lines from all nodes in chronological order.
 #[derive(Debug, Args)]
 pub(crate) struct Log {
-    /// Number of lines, the latest ones.
+    /// Number of recent lines to print.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=i64::from(LOG_PAGE_MAX)))]
     lines: u32,
-    /// Only lines of this level or more severe ones: error, warn, info, debug or trace.
+    /// Minimum severity: error, warn, info, debug or trace.
     #[arg(long)]
     level: Option<String>,
-    /// Only lines of this part of the server, such as c2s.
+    /// Only lines from this module, such as c2s.
     #[arg(long = "module", value_name = "MODULE", default_value = "")]
     part: String,
-    /// Only lines with this text.
+    /// Only lines that contain this text.
     #[arg(long, default_value = "")]
     text: String,
-    /// Only lines of the server with this name.
-    #[arg(long, value_name = "SERVER")]
+    /// Only lines from the node with this name.
+    #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// Wait for new lines, and print them.
+    /// Keep printing new lines as they arrive.
     #[arg(long)]
     follow: bool,
 }
@@ -55,14 +55,16 @@ impl Handmade for Log {
             text: self.text,
             limit: Some(self.lines),
         };
+
         let mut reported = Vec::new();
         loop {
             let page = client.call(&request).await?;
             if page.last.is_empty() && !self.follow {
                 return Err(Failure::Operation(describe(&page.missing)));
             }
+
             let is_first = request.after.is_empty();
-            // While it follows the log, it says only once that a server is silent.
+            // When following, report an unresponsive node once rather than on every poll.
             let note = (page.missing != reported && !page.missing.is_empty()).then(|| describe(&page.missing));
             if is_first || note.is_some() || !page.lines.is_empty() {
                 let lines: Printout = page.lines.iter().map(line).collect();

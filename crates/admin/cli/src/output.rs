@@ -1,4 +1,4 @@
-//! Output of commands: text, or JSON with `--json`.
+//! Command output, as text or (with `--json`) as JSON.
 
 use std::io::{self, Write};
 
@@ -15,10 +15,10 @@ pub struct Output {
 }
 
 impl Output {
-    /// Prints a result: as JSON, or as its printout.
+    /// Prints `result` as JSON or `printout` as text, depending on the format.
     ///
     /// # Errors
-    /// If the printout says that the command has failed.
+    /// Returns the printout's failure, if it has one.
     pub fn print(self, result: &impl Serialize, printout: impl Into<Printout>) -> Result<(), Failure> {
         let Printout {
             text,
@@ -41,7 +41,7 @@ impl Output {
     /// Prints a table, or its entries as JSON.
     ///
     /// # Errors
-    /// Never; the result is that of the command.
+    /// Never fails. Returns a `Result` so that it can be a command's final expression.
     pub fn table<T: Serialize, const N: usize>(
         self,
         entries: &[T],

@@ -1,5 +1,5 @@
-//! Reads a password from the terminal, standard input or a file. Never from an argument, because every user of the
-//! machine can read those.
+//! Reads a password from the terminal, standard input or a file. Passwords are never accepted as arguments, which every
+//! user on the machine can see.
 
 use std::{
     fmt,
@@ -14,7 +14,7 @@ use ops::accounts::Password;
 
 use super::Failure;
 
-/// Source of the password. Without any of these, the terminal asks for it.
+/// Where to read the password from. Defaults to a terminal prompt.
 #[derive(Debug, Clone, Args)]
 #[group(multiple = false)]
 pub(crate) struct PasswordSource {
@@ -26,11 +26,11 @@ pub(crate) struct PasswordSource {
     password_file: Option<PathBuf>,
 }
 
-/// Maximum length, far above any password.
+/// Read limit, far longer than any password.
 const BYTES_MAX: u64 = 4096;
 
 impl PasswordSource {
-    /// Reads a password that the command does not need. The terminal is not asked for it.
+    /// Reads an optional password from a file or standard input, without prompting.
     pub(crate) fn read_if_given(&self, address: &str) -> Result<Option<Password>, Failure> {
         let is_given = self.password_stdin || self.password_file.is_some();
         is_given.then(|| self.read(address)).transpose()
@@ -51,7 +51,7 @@ impl PasswordSource {
 }
 
 fn from_file(path: &Path) -> Result<String, Failure> {
-    let unreadable = |error: io::Error| Failure::Usage(format!("{} cannot be read: {error}", path.display()));
+    let unreadable = |error: io::Error| Failure::Usage(format!("failed to read {}: {error}", path.display()));
     first_line(BufReader::new(File::open(path).map_err(unreadable)?)).map_err(unreadable)
 }
 
@@ -63,12 +63,12 @@ fn first_line(from: impl BufRead) -> io::Result<String> {
 }
 
 fn unreadable<E: fmt::Display>(error: E) -> Failure {
-    Failure::Usage(format!("the password cannot be read: {error}"))
+    Failure::Usage(format!("failed to read the password: {error}"))
 }
 
 fn from_terminal(address: &str) -> Result<String, Failure> {
     if !io::stdin().is_terminal() {
-        let hint = "there is no terminal to ask for the password: give --password-stdin or --password-file";
+        let hint = "cannot prompt for a password without a terminal: pass --password-stdin or --password-file";
         return Err(Failure::Usage(hint.to_owned()));
     }
     let terminal = OpenOptions::new()
@@ -80,7 +80,7 @@ fn from_terminal(address: &str) -> Result<String, Failure> {
     if prompt(&terminal, "Repeat the password: ").map_err(unreadable)? == password {
         Ok(password)
     } else {
-        Err(Failure::Usage("the two passwords are different".to_owned()))
+        Err(Failure::Usage("the passwords do not match".to_owned()))
     }
 }
 
@@ -92,7 +92,7 @@ fn prompt(mut terminal: &File, question: &str) -> io::Result<String> {
     line
 }
 
-/// Turns off the terminal's echo until dropped.
+/// Disables terminal echo until dropped.
 struct EchoOff<'a> {
     terminal: &'a File,
     settings_before: Termios,

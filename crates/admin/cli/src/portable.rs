@@ -1,5 +1,5 @@
-//! Import of XEP-0227 documents, and of Openfire's own format. The accounts are sent to the server some at a time, so a
-//! document can be larger than a request.
+//! Imports XEP-0227 documents and Openfire's own export format. Accounts are sent in batches, so a document can exceed
+//! the request size limit.
 
 use std::{
     io::{self, BufRead},
@@ -19,23 +19,25 @@ use super::{
     transfer::{add_refused, add_result},
 };
 
-/// Maximum number of accounts in a request. Each may have a password, whose keys take a moment to derive.
+/// Maximum accounts per request. Kept low because deriving keys from each password is slow.
 const ACCOUNTS_PER_REQUEST: usize = 25;
-/// Maximum size of a request with several accounts, in bytes of XML.
+/// Maximum XML size of a request that contains more than one account.
 const BYTES_PER_REQUEST: usize = 1024 * 1024;
 
-/// Accounts of the next request.
+/// Accounts queued for the next request.
 #[derive(Default)]
 struct Batch {
-    /// Addresses and documents with one host and account.
+    /// Each account's JID, and a serialized `<host/>` element that contains only that account.
     accounts: Vec<(String, String)>,
     bytes: usize,
-    /// Whether the accounts stay incomplete, because their message archives follow.
+    /// Whether to leave the accounts marked incomplete until their message archives have been sent.
     archives_follow: bool,
 }
 
-/// Imports all accounts of a document, and adds the result to `all`. `file` is its name, if it has one. `host` is that
-/// of accounts whose document does not name one; without it, such a document is refused.
+/// Imports every account in a document, accumulating results in `all`.
+///
+/// `file` is the document's path, if any. `host` applies to documents that do not name a host; without it, they are
+/// rejected.
 pub(super) async fn import(
     file: Option<&Path>,
     source: Box<dyn BufRead>,
@@ -56,7 +58,7 @@ pub(super) async fn import(
                 let address = reader::address(&host, &user);
                 all.left_out.extend(replaced_in.map(|line| OmittedData {
                     jid: address.clone(),
-                    what: Text::untranslated(format!("characters that XML does not allow, in line {line}")),
+                    what: Text::untranslated(format!("invalid XML characters in line {line}")),
                 }));
                 let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
                 (address, host.to_xml(), archive)
@@ -72,6 +74,7 @@ pub(super) async fn import(
                 continue;
             }
         };
+
         if let Some(archive) = archive {
             import_with_archive(address, xml, archive, allow_lookalikes, client, all).await?;
             continue;
@@ -104,6 +107,7 @@ async fn import_with_archive(
         add_result(all, created);
         return Ok(());
     }
+
     let completed = async {
         send_archive(&address, archive, client, all).await?;
         let last = Batch::of(address.clone(), xml);
@@ -112,7 +116,7 @@ async fn import_with_archive(
     completed.await.map_err(|failure| incomplete(&address, failure))
 }
 
-/// Adds the messages of an archive to a new account.
+/// Uploads a new account's message archive in chunks.
 async fn send_archive(
     address: &str,
     archive: ArchiveFile,
@@ -121,7 +125,7 @@ async fn send_archive(
 ) -> Result<(), Failure> {
     let unreadable = |error: io::Error| {
         Failure::Operation(format!(
-            "the message archive of {address} cannot be read from its temporary file: {error}"
+            "failed to read the temporary file with the message archive for {address}: {error}"
         ))
     };
     let mut parts = archive.into_parts().map_err(unreadable)?;
@@ -136,7 +140,7 @@ async fn send_archive(
             Err(problem) => {
                 let omitted = OmittedData {
                     jid: address.to_owned(),
-                    what: Text::untranslated(format!("a part of the message archive: {}", problem.detail)),
+                    what: Text::untranslated(format!("part of the message archive: {}", problem.detail)),
                 };
                 add_result(
                     all,
@@ -151,16 +155,15 @@ async fn send_archive(
     Ok(())
 }
 
-/// Names the account that lacks data.
+/// Adds context that identifies the partially imported account.
 fn incomplete(address: &str, failure: Failure) -> Failure {
     let (Failure::Operation(why) | Failure::Usage(why)) = failure;
     Failure::Operation(format!(
-        "{why}; {address} is not complete, and stays locked until you import it again"
+        "{why}; {address} is incomplete and remains locked until you import it again"
     ))
 }
 
 impl Batch {
-    /// A request for a single account.
     fn of(address: String, xml: String) -> Self {
         Self {
             bytes: xml.len(),
@@ -169,7 +172,8 @@ impl Batch {
         }
     }
 
-    /// Sends the accounts in one request. If the server refuses it because of one of them, each gets its own.
+    /// Sends the batch in one request. If the server rejects it, retries each account separately to isolate the bad
+    /// ones.
     async fn send(self, allow_lookalikes: bool, client: &mut Client, all: &mut ImportResult) -> Result<(), Failure> {
         let options = ImportAccounts {
             allow_lookalikes,
@@ -193,7 +197,7 @@ impl Batch {
     }
 }
 
-/// Sends accounts in one request, and adds the result to `all`. Returns the reason if the server refuses the request.
+/// Sends accounts in one request and adds the result to `all`. Returns the reason if the server rejects the request.
 async fn send_accounts(
     accounts: &[(String, String)],
     options: &ImportAccounts,

@@ -1,4 +1,5 @@
-//! `hearth property`: the commands that ask before a change deletes data, and the history.
+//! The `hearth property` commands that change values, prompting first if data would be deleted, and that show the
+//! change history.
 
 use clap::Args;
 use ops::{
@@ -18,10 +19,10 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Undo>();
 }
 
-/// Set a property; most take effect at once, on every node.
+/// Set a property. Most take effect immediately on all nodes.
 #[derive(Debug, Args)]
 pub(crate) struct Set {
-    /// Name from the list.
+    /// Property name, as shown by `hearth property list`.
     name: String,
     /// New value.
     #[arg(allow_hyphen_values = true)]
@@ -45,10 +46,10 @@ impl Handmade for Set {
     }
 }
 
-/// Remove a value, so that the default applies again.
+/// Remove a property's value so that its default applies.
 #[derive(Debug, Args)]
 pub(crate) struct Unset {
-    /// Name from the list.
+    /// Property name, as shown by `hearth property list`.
     name: String,
     #[command(flatten)]
     place: Place,
@@ -72,7 +73,7 @@ impl Handmade for Unset {
 /// Undo one change.
 #[derive(Debug, Args)]
 pub(crate) struct Undo {
-    /// Number from `property history`.
+    /// Change number, as shown by `hearth property history`.
     id: i64,
     #[command(flatten)]
     confirmation: Confirmation,
@@ -92,7 +93,7 @@ impl Handmade for Undo {
 
 #[derive(Debug, Clone, Copy, Args)]
 struct Place {
-    /// Only the value of this node, which overrides the value of the cluster.
+    /// Change only this node's value, which overrides the cluster-wide value.
     #[arg(long)]
     node: bool,
 }
@@ -107,7 +108,8 @@ impl Place {
     }
 }
 
-/// Sends a change of a property. If it deletes data, asks first. `request` is told whether the change is confirmed.
+/// Sends a property change, prompting for confirmation if it would delete data. `request` builds the operation from the
+/// `confirmed` flag.
 async fn change<O: JsonOperation<Output = Property>>(
     request: impl Fn(bool) -> O,
     confirmation: Confirmation,
@@ -123,10 +125,10 @@ async fn change<O: JsonOperation<Output = Property>>(
     client.output.print(&property, property.printout())
 }
 
-/// Show the history of changes, latest first.
+/// Show the change history, newest first.
 #[derive(Debug, Args)]
 pub(crate) struct Changes {
-    /// Only changes of this property.
+    /// Only changes to this property.
     name: Option<String>,
     /// Maximum number of changes.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=500))]
@@ -142,7 +144,7 @@ impl Handmade for Changes {
             ..ListPropertyChanges::default()
         };
         let page = client.call_for_pages(&request, self.limit as usize).await?;
-        let headings = ["NUMBER", "TIME", "WHO", "FOR", "PROPERTY", "BEFORE", "AFTER"];
+        let headings = ["NUMBER", "TIME", "ACTOR", "SCOPE", "PROPERTY", "BEFORE", "AFTER"];
         client.output.table(&page.changes, headings, row)
     }
 }
@@ -157,7 +159,7 @@ fn row(change: &PropertyChange) -> [String; 7] {
         change.id.clone(),
         time_text(change.at),
         change.actor.clone(),
-        change.node.clone().unwrap_or_else(|| "all servers".to_owned()),
+        change.node.clone().unwrap_or_else(|| "all nodes".to_owned()),
         change.name.clone(),
         value(&change.before),
         value(&change.after),

@@ -1,4 +1,4 @@
-//! `hearth room`
+//! The `hearth room` commands.
 
 use std::collections::BTreeMap;
 
@@ -28,25 +28,25 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<SetGroups>();
 }
 
-/// Name of the setting with the title of a room.
+/// Configuration field that holds the room's title.
 const TITLE: &str = "muc#roomconfig_roomname";
 
 /// List rooms.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only rooms with this text in their name or title, in any case.
+    /// Only rooms whose name or title contains this text, ignoring case.
     #[arg(default_value = "")]
     text: String,
-    /// Only rooms of this host.
+    /// Only rooms on this host.
     #[arg(long)]
     host: Option<String>,
-    /// Only rooms whose last owner was deleted. `room affiliation set` gives them another one.
+    /// Only rooms whose last owner was deleted. Assign a new owner with `room affiliation set`.
     #[arg(long)]
     without_owner: bool,
-    /// Only rooms whose message archive is off. `room set ROOM muc#roomconfig_enablearchiving=1` turns it on.
+    /// Only rooms with archiving disabled. Enable it with `room set ROOM muc#roomconfig_enablearchiving=1`.
     #[arg(long)]
     without_archive: bool,
-    /// Order of the rooms. Times begin with the latest one.
+    /// Sort order. Times are sorted newest first.
     #[arg(long = "sort", value_name = "ORDER", value_enum, default_value_t)]
     by: RoomOrder,
 }
@@ -65,7 +65,7 @@ impl Handmade for List {
             page: Page::default(),
         };
         let page = client.call_for_all(&request).await?;
-        let headings = ["ROOM", "TITLE", "PEOPLE", "LAST MESSAGE", "OWNER", "CREATED"];
+        let headings = ["ROOM", "TITLE", "OCCUPANTS", "LAST MESSAGE", "OWNER", "CREATED"];
         client.output.table(&page.rooms, headings, |room| {
             [
                 room.jid.clone(),
@@ -79,10 +79,10 @@ impl Handmade for List {
     }
 }
 
-/// Show a room and the people in it.
+/// Show a room and its occupants.
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
 }
 
@@ -95,13 +95,13 @@ impl Handmade for Show {
         let mut printout = Printout::details(&[
             ("room", room.jid.clone()),
             ("title", room.title.clone()),
-            ("in public list", yes_or_no(room.is_public)),
-            ("permanent", yes_or_no(room.is_persistent)),
+            ("publicly listed", yes_or_no(room.is_public)),
+            ("persistent", yes_or_no(room.is_persistent)),
             ("archive", yes_or_no(room.has_archive)),
             ("has an owner", yes_or_no(room.has_owner)),
             ("created", time_text(room.created_at)),
             ("last message", or_dash(room.last_message_at.map(time_text))),
-            ("people", or_dash(room.occupants)),
+            ("occupants", or_dash(room.occupants)),
         ]);
         for Occupant {
             nick,
@@ -118,18 +118,18 @@ impl Handmade for Show {
     }
 }
 
-/// Create a room for somebody.
+/// Create a room on behalf of a user.
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
-    /// Address of its owner.
+    /// JID of the room's owner.
     #[arg(long, value_name = "ACCOUNT")]
     owner: String,
-    /// Name for people.
+    /// Display name.
     #[arg(long)]
     title: Option<String>,
-    /// Setting, such as muc#roomconfig_membersonly=1; may be given several times.
+    /// Room setting, such as muc#roomconfig_membersonly=1. May be repeated.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<String>,
 }
@@ -149,12 +149,12 @@ impl Handmade for Create {
     }
 }
 
-/// Change settings of a room.
+/// Change a room's settings.
 #[derive(Debug, Args)]
 pub(crate) struct Set {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
-    /// Setting, such as muc#roomconfig_membersonly=1. A name with several values is given several times.
+    /// Room setting, such as muc#roomconfig_membersonly=1. Repeat a name to give it multiple values.
     #[arg(required = true, value_name = "NAME=VALUE")]
     settings: Vec<String>,
 }
@@ -171,12 +171,12 @@ impl Handmade for Set {
     }
 }
 
-/// Settings by name, from texts such as `name=value`.
+/// Parses `name=value` arguments, grouping the values of repeated names.
 fn parse_settings(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for text in texts {
         let Some((name, value)) = text.split_once('=') else {
-            let why = format!("{text} is not a setting: write NAME=VALUE");
+            let why = format!("invalid setting {text}: expected NAME=VALUE");
             return Err(Failure::Usage(why));
         };
         settings.entry(name.to_owned()).or_default().push(value.to_owned());
@@ -184,7 +184,7 @@ fn parse_settings(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, Fai
     Ok(settings)
 }
 
-/// Destroy a room with its messages.
+/// Destroy a room and delete its messages.
 #[derive(Debug, Args)]
 pub(crate) struct Destroy {
     #[command(flatten)]
@@ -205,18 +205,18 @@ impl Handmade for Destroy {
     }
 }
 
-/// List who was in a room, the latest first. The audit log records each search.
+/// List a room's visit history, newest first. Each search is recorded in the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct Visits {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
-    /// Only visits of this address.
+    /// Only visits by this JID.
     #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
-    /// Only people who were there at this time or later, such as 2027-01-31T12:00:00Z. A date means 00:00 UTC.
+    /// Only occupants present at or after this time, such as 2027-01-31T12:00:00Z. A date alone means 00:00 UTC.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<Timestamp>,
-    /// Only people who entered before this time.
+    /// Only occupants who joined before this time.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<Timestamp>,
     /// Maximum number of visits.
@@ -238,17 +238,17 @@ impl Handmade for Visits {
         let page = client.call_for_pages(&request, self.limit).await?;
         client
             .output
-            .table(&page.visits, ["ENTERED", "LEFT", "ADDRESS", "NICKNAME"], |visit| {
-                let left = visit.left_at.map_or_else(|| "still there".to_owned(), time_text);
+            .table(&page.visits, ["JOINED", "LEFT", "JID", "NICKNAME"], |visit| {
+                let left = visit.left_at.map_or_else(|| "still present".to_owned(), time_text);
                 [time_text(visit.entered_at), left, visit.jid.clone(), visit.nick.clone()]
             })
     }
 }
 
-/// List the people who have an affiliation with a room.
+/// List the users affiliated with a room.
 #[derive(Debug, Args)]
 pub(crate) struct Affiliations {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
 }
 
@@ -263,7 +263,7 @@ impl Handmade for Affiliations {
                 ..ListAffiliations::default()
             })
             .await?;
-        let headings = ["ADDRESS", "AFFILIATION", "NICKNAME", "REASON"];
+        let headings = ["JID", "AFFILIATION", "NICKNAME", "REASON"];
         let table = Printout::table(&page.affiliations, headings, |it| {
             [
                 it.jid.clone(),
@@ -272,23 +272,23 @@ impl Handmade for Affiliations {
                 or_dash(it.reason.as_ref()),
             ]
         });
-        let note = format!("groups have affiliations, too: see hearth room affiliation groups {room}");
+        let note = format!("this room also has group affiliations: see hearth room affiliation groups {room}");
         let has_groups = !client.call(&ListRoomGroups { room }).await?.groups.is_empty();
         client.output.print(&(), table.with_note(has_groups.then_some(note)))
     }
 }
 
-/// Set the affiliation of people.
+/// Set the affiliation of one or more users.
 #[derive(Debug, Args)]
 pub(crate) struct SetAffiliations {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
-    /// New affiliation; none removes it, and outcast is a ban.
+    /// New affiliation. Use none to remove it, or outcast to ban.
     affiliation: Affiliation,
-    /// Address, such as alice@localhost; or a domain to ban.
+    /// User JID, such as alice@localhost, or a domain to ban.
     #[arg(required = true, value_name = "ACCOUNT|DOMAIN")]
     addresses: Vec<String>,
-    /// Reason, which the people in the room receive.
+    /// Reason shown to the room's occupants.
     #[arg(long, default_value = "")]
     reason: String,
 }
@@ -312,14 +312,14 @@ impl Handmade for SetAffiliations {
     }
 }
 
-/// Set the affiliation of groups. Their members have it as long as they are members.
+/// Set the affiliation of one or more groups. Users inherit it for as long as they belong to the group.
 #[derive(Debug, Args)]
 pub(crate) struct SetGroups {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     room: String,
     /// New affiliation: owner, admin or member; none removes it.
     affiliation: Affiliation,
-    /// Name of a group of the room's host.
+    /// Name of a group on the room's host.
     #[arg(required = true)]
     groups: Vec<String>,
 }

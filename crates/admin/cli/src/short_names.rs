@@ -1,13 +1,14 @@
-//! Short names on a server with one host. The name of an argument's value says what it gets:
+//! Expands short names on a server with a single host. An argument's clap value name selects the expansion:
 //!
-//! | value name | short form | becomes |
+//! | value name | short form | expands to |
 //! |---|---|---|
 //! | `ACCOUNT` | `alice`, `alice/phone` | `alice@example.org`, `alice@example.org/phone` |
-//! | `ACCOUNT\|DOMAIN` | `alice` | the same, but only if this account exists: otherwise it is a domain |
+//! | `ACCOUNT\|DOMAIN` | `alice` | `alice@example.org` if that account exists, otherwise treated as a domain |
 //! | `ROOM` | `garden` | `garden@conference.example.org` |
-//! | `HOST`, if it is required, and is a flag or the only argument | left out | `example.org` |
+//! | `HOST`, as a required flag or the only positional argument | omitted | `example.org` |
 //!
-//! Only the server knows the host. So the arguments are parsed twice: to find the short names, and with the full ones.
+//! The host has to be queried from the server, so the arguments are parsed twice: once to find the short names, and
+//! again with the expansions substituted.
 
 use std::{collections::HashMap, convert::Infallible};
 
@@ -17,10 +18,10 @@ use serde_json::json;
 
 use crate::{Client, Failure};
 
-/// The default of a host, as the help shows it. No domain has spaces.
+/// Placeholder default for `HOST`, shown in the help. The spaces prevent a collision with a real domain.
 const ONLY_HOST: &str = "the only host";
 
-/// Lets the host of a command be left out, where that is not ambiguous.
+/// Makes a command's `HOST` argument optional where omitting it is unambiguous.
 pub(crate) fn with_optional_host(command: Command) -> Command {
     let is_alone = command.get_positionals().count() == 1;
     command.mut_args(|argument| {
@@ -31,10 +32,10 @@ pub(crate) fn with_optional_host(command: Command) -> Command {
     })
 }
 
-/// Returns the arguments of this process with full names. `arguments` are those that `program` has parsed.
+/// Returns the process arguments with short names expanded. `arguments` is the result of the first parse by `program`.
 ///
 /// # Errors
-/// If there is a short name, and the server has several hosts or does not answer.
+/// Fails if a short name is used and the server has multiple hosts or does not respond.
 pub async fn with_full_names(
     program: Command,
     arguments: ArgMatches,
@@ -47,6 +48,7 @@ pub async fn with_full_names(
         (command, given) = (found, below);
         path.push(word);
     }
+
     let mut names: HashMap<String, HashMap<String, String>> = HashMap::new();
     let mut hosts = None;
     for argument in command.get_arguments() {
@@ -66,6 +68,7 @@ pub async fn with_full_names(
             }
         }
     }
+
     if names.is_empty() {
         return Ok(arguments);
     }
@@ -81,13 +84,13 @@ fn value_name(argument: &Arg) -> &str {
 fn is_short(kind: &str, value: &str) -> bool {
     match kind {
         "HOST" => value == ONLY_HOST,
-        // An empty value is an option that is not given, or a mistake that the command reports.
+        // An empty value is either an omitted option or a mistake that the command itself reports.
         "ACCOUNT" | "ACCOUNT|DOMAIN" | "ROOM" => !value.trim().is_empty() && !value.contains('@'),
         _ => false,
     }
 }
 
-/// The full form of a short name; `None` if it stays as it is.
+/// Expands a short name, or returns `None` to leave it unchanged.
 async fn full_name(
     argument: &Arg,
     short: &str,
@@ -98,15 +101,16 @@ async fn full_name(
     let [host] = hosts else {
         let advice = match (kind, argument.get_long()) {
             ("ACCOUNT|DOMAIN", _) => return Ok(None),
-            ("HOST", Some(flag)) => format!("name one with --{flag}"),
-            ("HOST", None) => "name one".to_owned(),
-            _ => format!("write the whole address of {short}, with its @"),
+            ("HOST", Some(flag)) => format!("specify one with --{flag}"),
+            ("HOST", None) => "specify one".to_owned(),
+            _ => format!("specify the JID for {short}, including its domain"),
         };
         let hosts = hosts.join(", ");
         return Err(Failure::Usage(format!(
             "this server has several hosts ({hosts}): {advice}"
         )));
     };
+
     let (name, resource) = short.split_at(short.find('/').unwrap_or(short.len()));
     let account = format!("{name}@{host}");
     Ok(match kind {
@@ -128,7 +132,8 @@ async fn full_name(
     })
 }
 
-/// Lets the command at `path` replace values while it parses. `names` has the replacements by the id of the argument.
+/// Installs value parsers that substitute full names in the command at `path`. `names` maps each argument ID to its
+/// substitutions.
 fn replacing(command: Command, path: &[&str], names: HashMap<String, HashMap<String, String>>) -> Command {
     if let [word, rest @ ..] = path {
         return command.mut_subcommand(word, |below| replacing(below, rest, names));

@@ -1,4 +1,4 @@
-//! `hearth auth-backend set` and `hearth auth-backend test`
+//! The `hearth auth-backend set` and `hearth auth-backend test` commands.
 
 use std::{
     fs::File,
@@ -18,30 +18,30 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Test>();
 }
 
-/// Maximum size of a value in a file.
+/// Maximum size of a setting read from a file.
 const VALUE_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug, Args)]
 struct SourceArgs {
-    /// Domain of the host.
+    /// The host's domain.
     host: String,
-    /// Name of the source, such as ldap.
+    /// Backend name, such as ldap.
     name: String,
-    /// A setting with its value. The manual lists the settings of each kind; an unknown one lists them, too.
+    /// A setting and its value. See the manual for each kind's settings, or pass an unknown setting to list them.
     #[arg(value_name = "SETTING=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
-    /// Read the value of a setting from a file, or with - from standard input. Secrets can be given only in this way.
+    /// Read a setting's value from a file, or from standard input if FILE is -. Secrets must be passed this way.
     #[arg(long, value_name = "SETTING=FILE", value_parser = pair)]
     file: Vec<(String, String)>,
-    /// Kind of a new source: ldap, sql, http, jwt or oidc. Default: its name.
+    /// Kind of backend to create: ldap, sql, http, jwt or oidc. Default: the backend name.
     #[arg(long)]
     kind: Option<String>,
-    /// Its place in the order of the host's sources, from 1. If two have the same name of a person, the first one counts.
+    /// Position in the host's backend order, starting at 1. If several backends have the same username, the first wins.
     #[arg(long, value_name = "NUMBER")]
     position: Option<usize>,
 }
 
-/// Add a source of accounts, or change one. Settings that are left out keep their values.
+/// Add or update an authentication backend. Omitted settings keep their current values.
 #[derive(Debug, Args)]
 pub(crate) struct Set {
     #[command(flatten)]
@@ -53,17 +53,18 @@ impl Handmade for Set {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let (body, SourceArgs { host, name, .. }) = (self.source.change()?, self.source);
-        let done = format!("the source {name} of {host} is saved");
+        let done = format!("saved authentication backend {name} for {host}");
         client.print(&SetSource { host, name, body }, |()| done).await
     }
 }
 
-/// Print who and what a source has with these settings, and who is left out. Changes nothing.
+/// Preview the users and data that a backend provides with these settings, including skipped users. Makes no changes.
 #[derive(Debug, Args)]
 pub(crate) struct Test {
     #[command(flatten)]
     source: SourceArgs,
-    /// Look only for this person. With a password, try to log in. For an issuer, the password is a token.
+    /// Look up only this user. If a password is given, also try to log in. For a token issuer, pass a token as the
+    /// password.
     #[arg(long = "user", value_name = "NAME")]
     person: Option<String>,
     #[command(flatten)]
@@ -100,11 +101,12 @@ impl SourceArgs {
             .find(|(name, value)| is_secret_name(name) && !value.is_empty())
         {
             return Err(Failure::Usage(format!(
-                "every user of this machine can read arguments: give the secret with --file {name}=FILE"
+                "arguments are visible to all users on this machine: pass the secret with --file {name}=FILE"
             )));
         }
+
         for (name, path) in &self.file {
-            let value = read(path).map_err(|error| Failure::Usage(format!("{path} cannot be read: {error}")))?;
+            let value = read(path).map_err(|error| Failure::Usage(format!("failed to read {path}: {error}")))?;
             settings.push((name.clone(), value));
         }
         Ok(SourceChange {
@@ -121,11 +123,11 @@ impl SourceArgs {
 fn pair(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text
         .split_once('=')
-        .ok_or("write the name of a setting, = and its value")?;
+        .ok_or("expected SETTING=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// The text of a file, without the line break at its end.
+/// Reads a file, or standard input for `-`, and strips trailing line breaks.
 fn read(path: &str) -> io::Result<String> {
     let file: Box<dyn Read> = if path == "-" {
         Box::new(io::stdin())
@@ -134,7 +136,7 @@ fn read(path: &str) -> io::Result<String> {
     };
     let text = io::read_to_string(file.take(VALUE_BYTES_MAX + 1))?;
     if text.len() as u64 > VALUE_BYTES_MAX {
-        return Err(io::Error::other("it has more than 64 KiB"));
+        return Err(io::Error::other("the value exceeds 64 KiB"));
     }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -1,4 +1,4 @@
-//! `hearth status`
+//! The `hearth status` command.
 
 use backup::operations::{LastBackup, ReadLastBackup};
 use clap::Args;
@@ -16,22 +16,22 @@ use serde::Serialize;
 
 use crate::{Client, Commands, Failure, tree::Handmade};
 
-/// Maximum number of lines of one list, so that all fit a screen.
+/// Maximum lines per section, so that the report fits on one screen.
 const LINES_MAX: usize = 6;
 
 pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Status>();
 }
 
-/// Show on one screen how the server and its cluster are doing. The exit status is 1 if the server does not run, is not
-/// ready, has a serious warning, or has failed its self-test.
+/// Summarize server and cluster health. Exits with status 1 if the server is not running, is not ready, has a serious
+/// warning, or failed its self-test.
 #[derive(Debug, Args)]
 pub(crate) struct Status {}
 
-/// The result, and the output with `--json`.
+/// The collected status, which is also the `--json` output.
 #[derive(Serialize)]
 struct Report {
-    /// The reasons for the exit status 1.
+    /// Reasons for exiting with status 1.
     problems: Vec<&'static str>,
     server: Server,
     nodes: Vec<Node>,
@@ -60,6 +60,7 @@ impl Handmade for Status {
             self_test: client.call(&ReadSelfTest {}).await?,
             backup: client.call(&ReadLastBackup {}).await?,
         };
+
         report.nodes.sort_by(|a, b| a.name.cmp(&b.name));
         report.problems = report.problems();
         let note = sessions.incomplete_note().map(|note| format!("sessions: {note}"));
@@ -75,7 +76,7 @@ impl Report {
             has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
             self.self_test
                 .has_serious_failure()
-                .then_some("the self-test has failed: see hearth self-test show"),
+                .then_some("the self-test failed: see hearth self-test show"),
         ];
         problems.into_iter().flatten().collect()
     }
@@ -96,7 +97,7 @@ impl Report {
             section("Hearth", [version], ""),
             section("Ready", not_ready, "yes"),
             section("Hosts", server.hosts.iter().cloned(), "none"),
-            section("Servers", self.nodes.iter().map(node), "only this one"),
+            section("Nodes", self.nodes.iter().map(node), "only this one"),
             section("Sessions", [self.sessions.to_string()], ""),
             section("Self-test", self_test(&self.self_test), "none yet"),
             section("Last backup", backup(&self.backup), ""),
@@ -108,7 +109,7 @@ impl Report {
     }
 }
 
-/// The lines for a name and its values.
+/// Formats a labeled section with one value per line, truncated to `LINES_MAX` lines.
 fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str) -> Vec<String> {
     let mut values: Vec<String> = values.into_iter().collect();
     if values.is_empty() {
@@ -126,7 +127,7 @@ fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str)
 
 fn node(node: &Node) -> String {
     let marks = [
-        node.senior.then_some(", senior"),
+        node.senior.then_some(", leader"),
         node.slow.is_some().then_some(", slow"),
     ];
     let marks: String = marks.into_iter().flatten().collect();
@@ -144,19 +145,19 @@ fn self_test(test: &SelfTest) -> Option<String> {
 
 fn backup(last: &LastBackup) -> Vec<String> {
     let good = match &last.good {
-        Some(good) => format!("good, made at {} by {}", time_text(good.started_at), good.server),
+        Some(good) => format!("good, created at {} by {}", time_text(good.started_at), good.server),
         None => "none yet".to_owned(),
     };
     let remarks = [
         last.failed.as_ref().map(|failed| format!("FAILED: {}", failed.line())),
-        last.is_overdue.then(|| "the next one is OVERDUE".to_owned()),
-        last.next_at.is_none().then(|| "automatic backups are off".to_owned()),
+        last.is_overdue.then(|| "the next backup is OVERDUE".to_owned()),
+        last.next_at.is_none().then(|| "automatic backups are disabled".to_owned()),
     ];
     std::iter::once(good).chain(remarks.into_iter().flatten()).collect()
 }
 
 fn certificate(certificate: &Certificate) -> String {
-    let name = certificate.names.first().map_or("without a name", String::as_str);
+    let name = certificate.names.first().map_or("unnamed", String::as_str);
     let state = if certificate.not_after < Timestamp::now() {
         "EXPIRED at"
     } else {

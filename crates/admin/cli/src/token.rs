@@ -1,4 +1,4 @@
-//! `hearth token add`
+//! The `hearth token add` command.
 
 use clap::Args;
 use jiff::{Timestamp, ToSpan};
@@ -10,21 +10,21 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<Add>();
 }
 
-/// Create a token and print it. It is shown only this once.
+/// Create an API token and print it. The token is shown only once.
 #[derive(Debug, Args)]
 pub(crate) struct Add {
-    /// Name of the token, such as backup.
+    /// Token name, such as backup.
     name: String,
-    /// Administrator for whom the token acts. It never has more rights than they have.
+    /// Administrator that the token acts for. The token never has more permissions than its owner.
     #[arg(long, value_name = "ACCOUNT")]
     owner: String,
-    /// Role of the token. One with --scopes needs none.
+    /// The token's role. Not required with --scopes.
     #[arg(long, required_unless_present = "scopes")]
     role: Option<RoleName>,
-    /// The only things that it may do: send:ADDRESS, send:* or events:FEED.
+    /// Restrict the token to these scopes: send:JID, send:* or events:FEED.
     #[arg(long, value_delimiter = ',')]
     scopes: Vec<String>,
-    /// Host of a token with the role `host`.
+    /// Host that the token is limited to, for the `host` role.
     #[arg(long, required_if_eq("role", "host"))]
     host: Option<String>,
     /// Days until the token expires. Default: never.

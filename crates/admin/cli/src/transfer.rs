@@ -1,4 +1,4 @@
-//! `hearth account export` and `import`: accounts as lines of JSON or as XEP-0227 documents.
+//! The `hearth account export` and `hearth account import` commands, using JSON Lines or XEP-0227 documents.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,22 +26,22 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<ImportOptions>();
 }
 
-/// Property with the iterations of the password hash.
+/// Property that sets the SCRAM iteration count.
 const ITERATIONS: &str = "sasl.scram_iterations";
-/// Property with the hosts that offer only SCRAM-SHA-1.
+/// Property that lists the hosts offering only SCRAM-SHA-1.
 const SHA_1_HOSTS: &str = "sasl.scram_sha_1_hosts";
 
-/// Print accounts with their password keys, one line of JSON each.
+/// Export accounts and their SCRAM keys as JSON Lines.
 ///
-/// Treat the output like passwords: whoever has the keys can impersonate this server.
+/// Protect the output like a password: anyone who has the keys can impersonate this server.
 #[derive(Debug, Args)]
 struct Export {
     #[command(flatten)]
     selection: Selection,
-    /// Export all data of one account instead, as an XEP-0227 document for other servers.
+    /// Instead, export all data for one account as an XEP-0227 document that other XMPP servers can import.
     #[arg(long, value_name = "ACCOUNT", conflicts_with_all = ["host", "prefix"])]
     xep0227: Option<String>,
-    /// Write to this new file, which only its owner can read.
+    /// Write to a new file that is readable only by its owner.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -57,24 +57,25 @@ impl Handmade for Export {
     }
 }
 
-/// Create accounts from lines of JSON: {"jid": …, "password": …}, or the output of `export`; or from the exports of
-/// Openfire, ejabberd and Prosody (XEP-0227).
+/// Import accounts from JSON Lines ({"jid": …, "password": …} or the output of `export`), or from an Openfire, ejabberd
+/// or Prosody export (XEP-0227).
 #[derive(Debug, Args)]
 struct ImportOptions {
     /// Files to read. Default: standard input.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Iterations of the password hash (SCRAM) for lines of JSON. Default: the property sasl.scram_iterations, as for
-    /// documents. Fewer iterations import faster, but make it easier to guess passwords from a stolen database.
+    /// SCRAM iteration count for JSON Lines input. Default: the sasl.scram_iterations property, which XML imports
+    /// always use. Fewer iterations speed up the import but make passwords in a stolen database easier to crack.
     #[arg(long, value_parser = clap::value_parser!(u32).range(4096..=1_000_000))]
     iterations: Option<u32>,
-    /// Do not report existing accounts as an error. They are never changed.
+    /// Do not treat existing accounts as an error. They are never modified.
     #[arg(long)]
     skip_existing: bool,
-    /// Create accounts even if their names look like those of other accounts of the host.
+    /// Allow usernames that look like existing ones on the same host.
     #[arg(long)]
     allow_lookalikes: bool,
-    /// Host for the accounts of Openfire's own format, which does not name it. Needed if there are several.
+    /// Target host for Openfire's own export format, which does not include one. Required if the server has several
+    /// hosts.
     #[arg(long)]
     host: Option<String>,
 }
@@ -82,21 +83,21 @@ struct ImportOptions {
 /// Accounts per request.
 const BATCH: usize = 500;
 
-/// Maximum length of a line, far above any record.
+/// Maximum line length in bytes, far longer than any record.
 const LINE_MAX: u64 = 64 * 1024;
 
-/// Maximum number of invalid lines. A file with more of them is not a file of accounts.
+/// Input with more invalid lines than this is assumed not to be an account file.
 const BAD_LINES_MAX: usize = 1000;
-/// Maximum number of refused records that are listed, and of notes about omitted data.
+/// Maximum number of rejected records to list. The same limit applies to notes about skipped data.
 const LISTED_MAX: usize = 10_000;
 
-/// Ends the list of existing accounts.
-const UNCHANGED: &str = "; they were not changed, and got no contacts or messages from the import";
+/// Appended to the list of existing accounts.
+const UNCHANGED: &str = "; they were not changed, and no contacts or messages were imported for them";
 
-/// A record, or the reason why its line was refused.
+/// A parsed record, or the reason its line was rejected.
 type Line = Result<AccountRecord, RefusedAccount>;
 
-/// Exports all data of one account as an XEP-0227 document.
+/// Exports all data for one account as an XEP-0227 document.
 async fn export_portable(jid: String, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
     let exported = client.download(&ExportAccount { jid }).await?;
     match file {
@@ -119,7 +120,7 @@ fn destination(file: Option<&Path>) -> Result<Box<dyn Write>, Failure> {
 }
 
 fn failed(error: &io::Error) -> Failure {
-    Failure::Operation(format!("the accounts could not be written: {error}"))
+    Failure::Operation(format!("failed to write accounts: {error}"))
 }
 
 async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
@@ -146,7 +147,7 @@ async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client
 /// Creates a file that only its owner can read.
 fn create_private_file(path: &Path) -> Result<File, Failure> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    file.map_err(|error| Failure::Operation(format!("{} cannot be created: {error}", path.display())))
+    file.map_err(|error| Failure::Operation(format!("failed to create {}: {error}", path.display())))
 }
 
 impl Handmade for ImportOptions {
@@ -156,7 +157,8 @@ impl Handmade for ImportOptions {
         let mut all = ImportResult::default();
         let imported = import_files(&self, client, &mut all).await;
         if imported.is_err() && all.created > 0 {
-            // The next attempt does not name accounts without a password, because they exist by then.
+            // Report partial results now. A rerun would treat these accounts as existing and not list the ones that
+            // lack a password.
             client.output.print(&all, report(&all))?;
         }
         imported?;
@@ -164,7 +166,7 @@ impl Handmade for ImportOptions {
     }
 }
 
-/// Imports the accounts of all files, and adds the results to `all`.
+/// Imports each input file, or standard input if there are none, accumulating results in `all`.
 async fn import_files(options: &ImportOptions, client: &mut Client, all: &mut ImportResult) -> Result<(), Failure> {
     if options.files.is_empty() {
         return import_file(None, options, client, all).await;
@@ -175,7 +177,7 @@ async fn import_files(options: &ImportOptions, client: &mut Client, all: &mut Im
     Ok(())
 }
 
-/// Imports the accounts of one file, and adds the result to `all`.
+/// Detects one file's format and imports it, accumulating results in `all`.
 async fn import_file(
     file: Option<&Path>,
     options: &ImportOptions,
@@ -186,6 +188,7 @@ async fn import_file(
     let mut source = source(file)?;
     let allow_lookalikes = options.allow_lookalikes;
     let cannot_read = |error: io::Error| Failure::Operation(unreadable(file, &error));
+
     skip_byte_order_mark(&mut source).map_err(cannot_read)?;
     if begins_with_markup(&mut source).map_err(cannot_read)? {
         let host = client.host_or_only(options.host.clone()).await?;
@@ -193,9 +196,10 @@ async fn import_file(
     }
     if is_sql(source.fill_buf().map_err(cannot_read)?) {
         let why =
-            "this is the dump of a database, not a file of accounts: for Openfire, use hearth import openfire FILE";
+            "this is a database dump, not an account file: for Openfire, use hearth import openfire FILE";
         return Err(Failure::Usage(why.to_owned()));
     }
+
     let mut lines = Lines {
         source,
         number: 0,
@@ -221,14 +225,14 @@ async fn import_file(
         add_result(all, client.call(&request).await?);
     }
     Err(Failure::Operation(format!(
-        "more than {BAD_LINES_MAX} lines are no records, so this is no file of accounts: stopped at line {}, {} \
-         created",
+        "more than {BAD_LINES_MAX} lines are invalid, so this does not look like an account file: stopped at line \
+         {}, {} created",
         lines.number,
         counted(all.created, "account was", "accounts were")
     )))
 }
 
-/// Skips the mark that some editors write at the beginning of a file.
+/// Skips the UTF-8 BOM that some editors add.
 fn skip_byte_order_mark(source: &mut Box<dyn BufRead>) -> io::Result<()> {
     const MARK: &str = "\u{feff}";
     if source.fill_buf()?.starts_with(MARK.as_bytes()) {
@@ -237,14 +241,14 @@ fn skip_byte_order_mark(source: &mut Box<dyn BufRead>) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether the input is an XML document; lines of JSON begin with braces.
+/// Returns whether the input looks like XML rather than JSON Lines.
 fn begins_with_markup(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
     let bytes = source.fill_buf()?;
     let is_utf_16 = bytes.starts_with(b"\xff\xfe<") || bytes.starts_with(b"\xfe\xff\0<");
     Ok(is_utf_16 || bytes.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'<'))
 }
 
-/// Whether a file that begins like this is the dump of a database.
+/// Returns whether the first bytes of a file look like a database dump.
 fn is_sql(start: &[u8]) -> bool {
     let starts = ["--", "/*", "# ", "SET ", "CREATE ", "INSERT ", "DROP ", "USE ", "PGDMP"];
     starts
@@ -252,7 +256,7 @@ fn is_sql(start: &[u8]) -> bool {
         .any(|it| start.trim_ascii_start().starts_with(it.as_bytes()))
 }
 
-/// Prints the result. Fails if accounts are missing.
+/// Prints the import report, and fails if any accounts were not imported.
 fn print_result(all: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
     output.print(all, report(all))?;
     if all.created == 0 && all.existing == 0 {
@@ -262,19 +266,20 @@ fn print_result(all: &ImportResult, options: &ImportOptions, output: crate::Outp
         };
         return Err(Failure::Operation(format!("nothing was imported: {why}")));
     }
+
     let are_existing_reported = all.existing > 0 && !options.skip_existing;
     if all.refused.is_empty() && !are_existing_reported {
         return Ok(());
     }
     let hint = if are_existing_reported {
-        ": some exist already (--skip-existing accepts that)"
+        ": some already exist (use --skip-existing to ignore them)"
     } else {
         ""
     };
     Err(Failure::Operation(format!("not all accounts were imported{hint}")))
 }
 
-/// Iterations of the password hash for new passwords.
+/// Queries the server's SCRAM iteration count for new passwords.
 async fn default_iterations(client: &mut Client) -> Result<u32, Failure> {
     let property = client
         .call(&ShowProperty {
@@ -282,7 +287,7 @@ async fn default_iterations(client: &mut Client) -> Result<u32, Failure> {
         })
         .await?;
     let iterations = property.value.to_string().parse();
-    iterations.map_err(|error| Failure::Operation(format!("the value of {ITERATIONS} is no number: {error}")))
+    iterations.map_err(|error| Failure::Operation(format!("the value of {ITERATIONS} is not a number: {error}")))
 }
 
 fn source(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
@@ -295,7 +300,7 @@ fn source(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
 
 fn unreadable(file: Option<&Path>, error: &io::Error) -> String {
     let name = file.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
-    format!("{name} cannot be read: {error}")
+    format!("failed to read {name}: {error}")
 }
 
 /// Reads records line by line.
@@ -324,16 +329,16 @@ impl Lines {
         Ok(batch)
     }
 
-    /// The error must not repeat the line: it may contain a password.
+    /// Parses one line. The error never quotes the line, which may contain a password.
     fn record(&self, line: &[u8]) -> Line {
         serde_json::from_slice(line).map_err(|error| RefusedAccount {
             jid: format!("line {}", self.number),
-            reason: Text::untranslated(format!("is not a record: see column {}", error.column())),
+            reason: Text::untranslated(format!("is not a valid record: see column {}", error.column())),
         })
     }
 }
 
-/// Derives the password keys, on all processors.
+/// Derives the SCRAM keys in parallel on all CPUs.
 fn derive_keys(batch: &mut [Line], iterations: u32) {
     let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let share = batch.len().div_ceil(threads).max(1);
@@ -383,12 +388,12 @@ pub(super) fn add_refused(all: &mut ImportResult, refused: Vec<RefusedAccount>) 
 }
 
 fn report(imported: &ImportResult) -> String {
-    let mut text = format!("added: {}; there already: {}", imported.created, imported.existing);
+    let mut text = format!("added: {}; already existing: {}", imported.created, imported.existing);
     text.push_str(&describe_existing(imported));
     if !imported.without_password.is_empty() {
         text.push_str(&format!(
-            "\nwithout a password: {}; nobody can log in to these accounts until their users set one: write the \
-             addresses into a file, and run hearth account password-link --file FILE",
+            "\nwithout a password: {}; these users cannot log in until they set one: save the JIDs to a file and \
+             run hearth account password-link --file FILE",
             imported.without_password.len()
         ));
     }
@@ -397,29 +402,30 @@ fn report(imported: &ImportResult) -> String {
     }
     if imported.sha_1_only > 0 {
         text.push_str(&format!(
-            "\nonly SCRAM-SHA-1: {}; many clients choose SCRAM-SHA-256 and cannot log in to these accounts. Before the \
-             first logins, run hearth property set {SHA_1_HOSTS} HOST, with the host of the accounts; hearth property \
-             get {SHA_1_HOSTS} says why",
+            "\nonly SCRAM-SHA-1: {}; many clients choose SCRAM-SHA-256 and cannot log in to these accounts. Before \
+             users log in, run hearth property set {SHA_1_HOSTS} HOST for the accounts' host; see hearth property \
+             get {SHA_1_HOSTS} for details",
             imported.sha_1_only
         ));
     }
     for refused in &imported.refused {
-        text.push_str(&format!("\nrefused: {}", describe_refused(refused)));
+        text.push_str(&format!("\nrejected: {}", describe_refused(refused)));
     }
     if imported.refused.len() >= LISTED_MAX {
-        text.push_str("\nrefused: more records, not listed here");
+        text.push_str("\nrejected: more records, not listed here");
     }
     text + &describe_omissions(&imported.left_out)
 }
 
-/// The reason continues the name of a line or file, as in "line 3 is not a record". For an account, it is a sentence.
+/// Formats a rejection. A line or file name is the subject of its reason, as in "line 3 is not a valid record", whereas
+/// a JID is followed by a colon.
 fn describe_refused(refused: &RefusedAccount) -> String {
     let RefusedAccount { jid, reason } = refused;
     let separator = if jid.contains('@') { ": " } else { " " };
     format!("{jid}{separator}{reason}")
 }
 
-/// Addresses of the first existing accounts, the number of the others, and what this means for them.
+/// Lists the first few accounts that already existed, counts the rest, and notes that they were left unchanged.
 fn describe_existing(imported: &ImportResult) -> String {
     if imported.existing_named.is_empty() {
         return String::new();
@@ -431,18 +437,18 @@ fn describe_existing(imported: &ImportResult) -> String {
     }
 }
 
-/// One line for each kind of omitted data, with its account or the number of its accounts.
+/// Formats one line per kind of skipped data, naming the affected account or counting them if there are several.
 fn describe_omissions(left_out: &[OmittedData]) -> String {
     let mut kinds: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for OmittedData { jid, what } in left_out {
         kinds.entry(what.to_string()).or_default().insert(jid);
     }
     let lines = kinds.iter().map(|(what, accounts)| match accounts.first() {
-        Some(jid) if accounts.len() == 1 => format!("\nleft out of {jid}: {what}"),
-        _ => format!("\nleft out of {} accounts: {what}", accounts.len()),
+        Some(jid) if accounts.len() == 1 => format!("\nskipped for {jid}: {what}"),
+        _ => format!("\nskipped for {} accounts: {what}", accounts.len()),
     });
     let more = if left_out.len() >= LISTED_MAX {
-        "\nleft out: more data, not listed here"
+        "\nskipped: more data, not listed here"
     } else {
         ""
     };

@@ -1,4 +1,4 @@
-//! All commands: the nouns, the commands that operations declare, and the hand-made ones.
+//! The command tree, assembled from nouns, commands generated from operations, and hand-written commands.
 
 use clap::{ArgMatches, Args};
 use futures_util::future::LocalBoxFuture;
@@ -9,82 +9,82 @@ use crate::{
     log, property, room, short_names::with_optional_host, source, status, token, transfer,
 };
 
-/// The words that have commands below them: path, help, and the order of those commands. Others come after these.
+/// Command groups as `(path, help, subcommand order)`. Subcommands not named in the order are listed last.
 const NOUNS: &[(&str, &str, &str)] = &[
     (
         "account",
         "Accounts: add, list, change, export and import",
         "add list find show password password-link lock unlock delete bulk deleted release device export import",
     ),
-    ("account.device", "The clients that can log in to an account", ""),
+    ("account.device", "Devices that can log in to an account", ""),
     (
         "clock",
-        "The server's clock: check it, or confirm the date after a jump",
+        "System clock: check it, or confirm the date after a clock jump",
         "",
     ),
-    ("job", "Jobs: the regular work of the servers", ""),
-    ("admin", "Administrators: accounts that may use the console", ""),
+    ("job", "Scheduled jobs", ""),
+    ("admin", "Administrators: accounts that can use the admin console", ""),
     (
         "archive",
-        "Archives: the messages that users have received and sent",
+        "Message archives (MAM): search, retention and deletion",
         "",
     ),
     (
         "blocklist",
-        "Addresses and domains that this server does not talk to, and shared lists of them",
+        "Blocked JIDs and domains, and shared blocklists",
         "",
     ),
     (
         "certificate",
-        "Certificates of the hosts: list, import, request, order",
+        "TLS certificates: list, import, request and order",
         "list import csr acme",
     ),
     (
         "certificate.acme",
-        "Automatic certificates from an authority (ACME)",
+        "Automatic certificates from a CA (ACME)",
         "",
     ),
     (
         "cluster",
-        "The cluster: all servers that share a database",
+        "Clustering: the nodes that share a database",
         "status enable disable nodes caches",
     ),
     (
         "compliance",
-        "The compliance archive of a host: all messages, with search, export and legal holds",
+        "Compliance archive: search, export and legal holds for all messages on a host",
         "show enable disable search export",
     ),
     (
         "component",
-        "Components: programs that serve a domain of their own, such as gateways to other networks",
+        "External components that serve their own domain, such as gateways to other networks",
         "",
     ),
-    ("feed", "Feeds: events that a program reads", ""),
+    ("feed", "Event feeds for API clients", ""),
     ("file", "Uploaded files", "list"),
     ("group", "Groups of accounts, which can appear in rosters", ""),
     ("group.member", "Add and remove members and group administrators", ""),
-    ("hook", "Hooks: programs that are asked before a decision", ""),
-    ("host", "Hosts: the domains that are served", ""),
-    ("import", "Take over another server with all its data", ""),
-    ("lockout", "Addresses that are blocked after failed logins", ""),
-    ("mail", "Mail: test its settings", ""),
-    ("message", "Send a message for an account", ""),
+    ("hook", "Policy hooks: external services that allow or deny actions", ""),
+    ("host", "Virtual hosts: the domains that this server serves", ""),
+    ("import", "Migrate all data from another XMPP server", ""),
+    ("lockout", "IP addresses locked out after failed logins", ""),
+    ("mail", "Test the email configuration", ""),
+    ("message", "Send a message on behalf of an account", ""),
     (
         "property",
-        "System properties: settings that change while the server runs",
+        "Properties: runtime settings stored in the database",
         "list get set unset",
     ),
     (
         "pubsub",
-        "Data that accounts publish, and that users publish at the service of a host",
+        "PubSub and PEP nodes and their items",
         "",
     ),
     (
         "registration",
-        "Accounts that people have created themselves: where they came from, and their approval",
+        "Self-registered accounts: review their origin and approve them",
         "",
     ),
-    ("report", "Reports of spam and abuse by users", ""),
+    ("report", "Spam and abuse reports from users", ""),
     (
         "room",
         "Chat rooms",
@@ -92,55 +92,56 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     (
         "room.administrators",
-        "Groups whose members own all rooms of their host",
+        "Groups whose members own every room on their host",
         "",
     ),
     (
         "room.affiliation",
-        "Owners, administrators and members of a room, and who is banned",
+        "A room's owners, administrators, members and bans",
         "list set",
     ),
-    ("room.message", "Messages of a room", "search delete"),
-    ("room.service", "Further domains with chat rooms", ""),
-    ("room.webhook", "Secret addresses at which programs post to a room", ""),
+    ("room.message", "A room's message archive", "search delete"),
+    ("room.service", "Additional chat room (MUC) domains", ""),
+    ("room.webhook", "Incoming webhooks: secret URLs for posting to a room", ""),
     (
         "rule",
-        "Rules: who may write to whom, and which words and links are allowed",
+        "Rules: who can message whom, and which words and links are allowed",
         "",
     ),
     (
         "s2s",
-        "Connections with the servers of other domains",
+        "Federation: connections to remote servers",
         "list test close block",
     ),
     (
         "sender",
-        "Domains and accounts that write to strangers or hit limits",
+        "Domains and accounts that message strangers or hit limits",
         "",
     ),
     ("session", "Live sessions", ""),
     (
         "auth-backend",
-        "Sources of accounts: LDAP, SQL, HTTP, tokens, single sign-on",
+        "Authentication backends: LDAP, SQL, HTTP, tokens and single sign-on (SSO)",
         "list show test set",
     ),
     (
         "stranger",
-        "Messages of strangers: refuse or hold them, and release those that are held",
+        "Messages from strangers: reject, hold or release them",
         "policy",
     ),
-    ("token", "Tokens for programs that use the REST API", "add"),
+    ("token", "REST API tokens", "add"),
     (
         "warning",
-        "Warnings: failed servers, and problems with DNS and certificates",
+        "Health warnings: failed nodes, DNS problems and certificate problems",
         "",
     ),
-    ("webhook", "Webhooks: addresses that get events", ""),
+    ("webhook", "Webhooks: URLs that receive events", ""),
 ];
 
-/// A command that is more than one operation. The comment of the type is its help.
+/// A hand-written command, for anything that a single operation cannot express. The type's doc comment is its help
+/// text.
 pub(crate) trait Handmade: Args + 'static {
-    /// The words after `hearth`, separated by dots: `room.destroy`.
+    /// Dot-separated command path, such as `room.destroy`.
     const COMMAND: &str;
 
     async fn run(self, client: &mut Client) -> Result<(), Failure>;
@@ -151,7 +152,7 @@ pub struct Commands(Vec<Verb>);
 
 struct Verb {
     path: &'static str,
-    /// Adds the help and the arguments.
+    /// Adds the command's help text and arguments.
     describe: fn(clap::Command) -> clap::Command,
     run: for<'a> fn(&'a ArgMatches, &'a mut Client) -> LocalBoxFuture<'a, Result<(), Failure>>,
 }
@@ -187,16 +188,16 @@ impl Default for Commands {
 }
 
 impl Commands {
-    /// The commands whose word comes right after `hearth`, each with those below it.
+    /// Builds the top-level commands, including their subcommands.
     #[must_use]
     pub fn first_words(&self) -> Vec<clap::Command> {
         self.below("", "")
     }
 
-    /// Runs the command that the arguments of the program name.
+    /// Runs the command selected by `arguments`.
     ///
     /// # Errors
-    /// If the command fails, or is none of these.
+    /// Fails if the command is unknown or returns an error.
     pub async fn run(&self, mut arguments: &ArgMatches, client: &mut Client) -> Result<(), Failure> {
         let mut words = Vec::new();
         while let Some((word, below)) = arguments.subcommand() {
@@ -205,7 +206,7 @@ impl Commands {
         }
         let path = words.join(".");
         let verb = self.0.iter().find(|verb| verb.path == path);
-        (verb.ok_or(Failure::Usage(format!("there is no command {path}")))?.run)(arguments, client).await
+        (verb.ok_or(Failure::Usage(format!("unknown command {path}")))?.run)(arguments, client).await
     }
 
     pub(crate) fn add_handmade<H: Handmade>(&mut self) {
@@ -243,7 +244,8 @@ impl Commands {
         Self::in_order(verbs.chain(nouns).collect(), order)
     }
 
-    /// Sorts commands by the words in `order`. The others follow as they are.
+    /// Sorts commands by their position in the space-separated `order`. Unlisted commands follow in their original
+    /// order.
     #[must_use]
     pub fn in_order(mut commands: Vec<clap::Command>, order: &str) -> Vec<clap::Command> {
         commands.sort_by_key(|command| {

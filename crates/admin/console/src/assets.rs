@@ -1,4 +1,4 @@
-//! Style sheet, scripts and icon. They are compiled into the binary; their paths contain a hash of their contents.
+//! Stylesheets, scripts and the icon, embedded in the binary and served under content-hashed paths.
 
 use std::sync::LazyLock;
 
@@ -13,7 +13,6 @@ use axum::{
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-/// A static file.
 struct Asset {
     name: &'static str,
     kind: &'static str,
@@ -63,48 +62,48 @@ const ASSETS: [Asset; 8] = [
     },
 ];
 
-/// Browsers may cache a file forever, because a changed file has another path.
+/// `Cache-Control` value for files whose path changes whenever their content does.
 pub(crate) const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
-/// Paths of the files.
+/// URL paths, in the same order as `ASSETS`.
 static PATHS: LazyLock<[String; 8]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
 
-/// Path of the style sheet.
+/// Returns the path of the main stylesheet.
 pub(crate) fn style() -> &'static str {
     &PATHS[0]
 }
 
-/// Path of the script that updates pages.
+/// Returns the path of the live update script.
 pub(crate) fn script() -> &'static str {
     &PATHS[1]
 }
 
-/// Path of the icon.
+/// Returns the path of the favicon, which is also the default logo.
 pub(crate) fn icon() -> &'static str {
     &PATHS[2]
 }
 
-/// Path of the script that waits until the server has restarted.
+/// Returns the path of the script that waits for the server to restart.
 pub(crate) fn restart_script() -> &'static str {
     &PATHS[3]
 }
 
-/// Path of the additional style sheet of the chat page.
+/// Returns the path of the web client's supplementary stylesheet.
 pub(crate) fn chat_style() -> &'static str {
     &PATHS[4]
 }
 
-/// Path of the script that starts the chat client.
+/// Returns the path of the script that initializes the web client.
 pub(crate) fn chat_script() -> &'static str {
     &PATHS[5]
 }
 
-/// Path of the script that shows a new password.
+/// Returns the path of the script behind the "Show password" button.
 pub(crate) fn password_script() -> &'static str {
     &PATHS[6]
 }
 
-/// Path of the chat client's plugin for long contact lists.
+/// Returns the path of the web client plugin that handles large rosters.
 pub(crate) fn contacts_script() -> &'static str {
     &PATHS[7]
 }
@@ -114,7 +113,7 @@ fn path_of(asset: &Asset) -> String {
     format!("/assets/{version}/{}", asset.name)
 }
 
-/// Handler for `/assets/{version}/{name}`.
+/// Serves `/assets/{version}/{name}`.
 pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Response {
     let path = format!("/assets/{version}/{name}");
     let found = PATHS.iter().zip(&ASSETS).find(|(known, _)| **known == path);

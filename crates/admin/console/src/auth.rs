@@ -1,5 +1,7 @@
-//! Authentication and authorization for all pages except the few public ones. A page needs a login and a role. Every
-//! change also needs a form with the login's CSRF token. Handlers find the user as [`CurrentUser`] in the request.
+//! Authentication and authorization middleware for all non-public pages.
+//!
+//! Every request needs a valid login and a sufficient role, and every POST must also carry the login's CSRF token.
+//! Handlers read the [`CurrentUser`] from the request extensions.
 
 use axum::{
     Router,
@@ -26,35 +28,34 @@ use crate::{
     pages, request_checks,
 };
 
-/// Maximum size of a form in bytes. Enough for the longest property value with every character encoded.
+/// Maximum form size, large enough for the longest property value with every character percent-encoded.
 pub(crate) const FORM_BYTES_MAX: usize = 256 * 1024;
 
 /// The logged-in administrator.
 #[derive(Debug, Clone)]
 pub(crate) struct CurrentUser {
-    /// Identity and role, as `ops` checks them.
+    /// The identity and role that `ops` authorizes against.
     pub(crate) actor: Actor,
-    /// Token of the login.
+    /// The token from the login cookie.
     pub(crate) token: Token,
-    /// Whether the password was entered recently, so that critical actions need no confirmation.
+    /// Whether the user authenticated recently enough to skip re-authentication for sensitive actions.
     pub(crate) is_proven: bool,
-    /// Whether the account has a second factor.
     pub(crate) has_second_factor: bool,
-    /// Whether all administrators must have a second factor.
+    /// Whether two-factor authentication (2FA) is mandatory for all administrators.
     pub(crate) is_factor_required: bool,
 }
 
-/// The only pages for an administrator who must set up a second factor first.
+/// The only paths available to an administrator who has yet to enroll in mandatory 2FA.
 const ENROLMENT: [&str; 3] = ["/me/second-factor", "/me/second-factor/confirm", "/logout"];
 
-/// Requires a login for these pages.
+/// Wraps `pages` in the login and CSRF checks.
 pub(crate) fn require_login(pages: Router<Console>, console: &Console) -> Router {
     pages
         .layer(from_fn_with_state(console.clone(), authenticate))
         .with_state(console.clone())
 }
 
-/// Requires a role for a page.
+/// Wraps `page` in a check that the user's role satisfies `needs`.
 pub(crate) fn require_role(page: MethodRouter<Console>, needs: Needs) -> MethodRouter<Console> {
     page.layer(from_fn(move |request: Request, next: Next| {
         check_role(needs, request, next)
@@ -63,9 +64,9 @@ pub(crate) fn require_role(page: MethodRouter<Console>, needs: Needs) -> MethodR
 
 async fn authenticate(State(console): State<Console>, request: Request, next: Next) -> Response {
     let Some(client) = request_checks::client(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("The address of this client is unknown."));
+        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
-    // Requests for live updates are sent automatically, so they do not keep an idle login open.
+    // The browser requests live updates on its own, so they must not reset the idle timeout.
     let is_use = !wants_events(&request);
     let user = match cookies::login(request.headers(), console.channel) {
         Some(token) => match console
@@ -78,6 +79,7 @@ async fn authenticate(State(console): State<Console>, request: Request, next: Ne
             Err(error) => return error_page::bare(StatusCode::SERVICE_UNAVAILABLE, &translate_message(&error)),
         },
         None => None,
+
     };
     match user {
         None => without_login(&console, request).await,
@@ -112,7 +114,8 @@ impl CurrentUser {
 fn redirect_to_enrolment(request: &Request) -> Response {
     if request.method() == Method::POST || wants_events(request) {
         let why =
-            t("This server requires a second factor for all administrators. Set up yours first. Nothing was done.");
+            t("This server requires two-factor authentication for all administrators. Set it up first. No \
+                 changes were made.");
         return PlainError(StatusCode::FORBIDDEN, why).into_response();
     }
     Redirect::to("/me/second-factor").into_response()
@@ -123,7 +126,7 @@ fn wants_events(request: &Request) -> bool {
     accept.is_some_and(|value| value.as_bytes().starts_with(b"text/event-stream"))
 }
 
-/// Event for an open page whose login has ended. The page then shows a link to the login, and closes the connection.
+/// Event sent to an open page whose login has expired. The page shows a login link and closes the stream.
 const LOGIN_ENDED: &str = "event: ended\ndata: login\n\n";
 
 async fn without_login(console: &Console, request: Request) -> Response {
@@ -138,24 +141,25 @@ async fn without_login(console: &Console, request: Request) -> Response {
     Redirect::to(&address("/login", &[("next", next)])).into_response()
 }
 
-/// Handles a form. The change runs in its own task, so that it is completed and recorded even if the browser
-/// disconnects.
+/// Verifies a form's CSRF token and runs its handler in a separate task, so that the change completes and is audited
+/// even if the browser disconnects.
 async fn run_change(console: &Console, user: CurrentUser, request: Request, next: Next) -> Response {
     let (mut parts, fields) = match read_form(request).await {
         Ok(form) => form,
         Err(response) => return response,
     };
     if !cookies::is_same(&user.token.csrf(), fields.raw("csrf")) {
-        // The page may have been opened in an earlier login.
+        // The page may have been rendered under a previous login.
         if let Some(form) = KeptForm::of(&parts, &fields) {
             return form.ask(StatusCode::FORBIDDEN, &user.token);
         }
         return PlainError(
             StatusCode::FORBIDDEN,
-            t("This form belongs to another login. Nothing was done; open the page again."),
+            t("This form belongs to a different login. No changes were made. Reload the page and try again."),
         )
         .into_response();
     }
+
     parts.extensions.insert(user);
     parts.extensions.insert(fields);
     let request = Request::from_parts(parts, Body::empty());
@@ -163,16 +167,16 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
     console.changes.spawn(change).await.unwrap_or_else(|_| {
         error_page::bare(
             StatusCode::INTERNAL_SERVER_ERROR,
-            t("The request failed. See the server’s log."),
+            t("The request failed. See the server log for details."),
         )
     })
 }
 
-/// Reads the fields of a form from the body. Returns the rest of the request, too.
+/// Parses the request body as a form, and returns the request head along with the fields.
 pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Response> {
     let (parts, body) = request.into_parts();
     let Ok(bytes) = to_bytes(body, FORM_BYTES_MAX).await else {
-        let why = t("This form is too large. Nothing was done.");
+        let why = t("The form is too large. No changes were made.");
         return Err(PlainError(StatusCode::PAYLOAD_TOO_LARGE, why).into_response());
     };
     let kind = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
@@ -182,7 +186,7 @@ pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Respo
     match Fields::parse_multipart(Request::from_parts(parts.clone(), Body::from(bytes))).await {
         Some(fields) => Ok((parts, fields)),
         None => {
-            Err(PlainError(StatusCode::BAD_REQUEST, t("This form is not valid. Nothing was done.")).into_response())
+            Err(PlainError(StatusCode::BAD_REQUEST, t("The form is invalid. No changes were made.")).into_response())
         }
     }
 }

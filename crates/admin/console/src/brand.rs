@@ -1,4 +1,4 @@
-//! A host's name, colour and logo on the pages for its users.
+//! Per-host branding (name, accent color and logo) for end-user pages.
 
 use axum::{
     extract::Path,
@@ -13,26 +13,25 @@ use ops::{branding::Colour, chat_page::ChatPage};
 
 use crate::{assets, fields::segment, static_files};
 
-/// What a page needs to look like its host.
+/// A host's branding, as used by templates.
 pub(crate) struct Brand {
     pub(crate) name: String,
-    /// Path of the logo.
+    /// URL path of the logo.
     pub(crate) logo: String,
-    /// Path of the style sheet with the accent colour, if the host has one.
+    /// URL path of the accent color stylesheet, if the host has an accent color.
     pub(crate) accent: Option<String>,
 }
 
-/// Least contrast of text with its background (WCAG 2.2, level AA).
+/// Minimum contrast ratio between text and its background (WCAG 2.2, level AA).
 const CONTRAST_MIN: f64 = 4.5;
-/// No background of the light theme is darker than this.
+/// At least as dark as every background in the light theme.
 const LIGHT_GROUND: Colour = Colour([0xe4; 3]);
-/// No background of the dark theme is lighter than this.
+/// At least as light as every background in the dark theme.
 const DARK_GROUND: Colour = Colour([0x40; 3]);
-/// The paths have no version, so browsers ask again after some minutes.
+/// These paths are unversioned, so browsers may cache them for only a few minutes.
 const CACHING: &str = "public, max-age=300";
 
 impl Brand {
-    /// The look of the host with this domain.
     pub(crate) fn of(page: &ChatPage, domain: &str) -> Self {
         let branding = page.branding(domain);
         Self {
@@ -46,7 +45,7 @@ impl Brand {
     }
 }
 
-/// Sends the logo of a host, or leads to the default one if its file cannot be read.
+/// Serves a host's logo, or redirects to the default logo if the file cannot be read.
 pub(crate) async fn logo(page: &ChatPage, domain: &str) -> Response {
     let file = page.branding(domain).logo;
     let sent = match &file {
@@ -56,7 +55,7 @@ pub(crate) async fn logo(page: &ChatPage, domain: &str) -> Response {
     sent.unwrap_or_else(|| Redirect::to(assets::icon()).into_response())
 }
 
-/// Handler for the style sheet of an accent colour.
+/// Serves a stylesheet that applies an accent color to both themes.
 pub(crate) async fn accent(Path(colour): Path<String>) -> Response {
     let Some(colour) = Colour::parse(&colour) else {
         return StatusCode::NOT_FOUND.into_response();
@@ -71,7 +70,7 @@ pub(crate) async fn accent(Path(colour): Path<String>) -> Response {
     (headers, format!("{light}@media(prefers-color-scheme:dark){{{dark}}}")).into_response()
 }
 
-/// Mixes a colour with as little of black (0) or white (255) as it needs to be readable on `ground`.
+/// Blends a color toward black (0) or white (255), just far enough to be readable on the given background.
 fn readable(Colour(channels): Colour, ground: Colour, towards: u8) -> Colour {
     let mixed = |percent: u16| {
         Colour(channels.map(|channel| {
@@ -83,7 +82,7 @@ fn readable(Colour(channels): Colour, ground: Colour, towards: u8) -> Colour {
     found.unwrap_or(Colour([towards; 3]))
 }
 
-/// Contrast ratio of WCAG 2.2, from 1 to 21.
+/// Returns the WCAG 2.2 contrast ratio, from 1 to 21.
 fn contrast(one: Colour, other: Colour) -> f64 {
     let [one, other] = [one, other].map(|colour| luminance(colour) + 0.05);
     one.max(other) / one.min(other)
@@ -111,7 +110,7 @@ mod tests {
 
     #[test]
     fn every_colour_becomes_readable_in_both_themes() {
-        // A known pair: the lightest grey that is readable on white.
+        // Reference value: the lightest gray that is readable on white.
         assert!((4.5..4.6).contains(&contrast(Colour([0x76; 3]), Colour([0xff; 3]))));
         let steps = [0, 0x40, 0x80, 0xc0, 0xff];
         for index in 0..125 {
@@ -123,6 +122,6 @@ mod tests {
             }
         }
         let blue = Colour([0x0b, 0x57, 0xd0]);
-        assert_eq!(readable(blue, LIGHT_GROUND, 0), blue, "a readable colour stays");
+        assert_eq!(readable(blue, LIGHT_GROUND, 0), blue, "an already readable color should be unchanged");
     }
 }

@@ -1,21 +1,21 @@
-//! Chat apps for the device of a visitor.
+//! Recommends chat apps for the visitor's platform.
 
 use axum::http::{HeaderMap, header::USER_AGENT};
 
-/// A device, as far as the browser tells.
+/// The visitor's platform, inferred from the `User-Agent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Device {
-    /// Phone or tablet with Android.
+    /// Android phone or tablet.
     Android,
     /// iPhone or iPad.
     Ios,
-    /// Mac. Also an iPad, because its browser says so.
+    /// A Mac, or an iPad whose browser identifies as one.
     Mac,
     /// Any other computer.
     Computer,
 }
 
-/// An app with its web page.
+/// A chat app and its home page.
 pub(crate) struct App {
     pub(crate) name: &'static str,
     pub(crate) url: &'static str,
@@ -33,7 +33,6 @@ const fn app(name: &'static str, url: &'static str) -> App {
 }
 
 impl Device {
-    /// The device that sent a request.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let browser = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
         let browser = browser.unwrap_or_default();
@@ -49,12 +48,12 @@ impl Device {
         }
     }
 
-    /// Whether the person can open an invitation in an app here. On computers, few apps can do that.
+    /// Returns whether this is a mobile platform, where apps can open invitations. Few desktop apps can.
     pub(crate) fn is_phone(self) -> bool {
         matches!(self, Self::Android | Self::Ios)
     }
 
-    /// Apps for this device, the most common one first.
+    /// Returns the recommended apps, most popular first.
     pub(crate) fn apps(self) -> &'static [App] {
         match self {
             Self::Android => &[CONVERSATIONS, CHEOGRAM],

@@ -1,4 +1,4 @@
-//! Diagram of the cluster's members and their links as SVG, drawn on the server, so that it needs no script.
+//! SVG diagram of the cluster's members and links, rendered server-side so that it works without JavaScript.
 
 use askama::Template;
 use ops::cluster::{LinkInfo, NodeReport};
@@ -8,7 +8,7 @@ use crate::{
     language::{filters, t, t1, t2, t3},
 };
 
-/// The diagram. Its units are pixels on a phone.
+/// The laid-out diagram. One SVG unit is one pixel on a phone screen.
 #[derive(Template)]
 #[template(path = "cluster_diagram.html")]
 pub(crate) struct Drawing {
@@ -18,7 +18,7 @@ pub(crate) struct Drawing {
     pub(crate) lines: Vec<Line>,
 }
 
-/// A member of the cluster, or a server that has failed.
+/// A cluster member or a failed node.
 pub(crate) struct Member<'a> {
     pub(crate) node: u64,
     pub(crate) name: &'a str,
@@ -31,10 +31,11 @@ pub(crate) struct Member<'a> {
     pub(crate) report: Option<&'a NodeReport>,
 }
 
+/// A member as drawn in the diagram.
 struct Dot {
     x: i32,
     y: i32,
-    /// Base line of its name, which is on the side that has no lines.
+    /// Baseline of the name label, which goes on the side facing away from the links.
     name_y: i32,
     name: String,
     full_name: String,
@@ -48,7 +49,7 @@ struct Dot {
 pub(crate) struct Line {
     from: (i32, i32),
     to: (i32, i32),
-    /// Position of its label; none if the diagram has too many lines.
+    /// Label position, or `None` if the diagram is too crowded to label this link.
     label: Option<(i32, i32)>,
     pub(crate) names: (String, String),
     /// `up`, `cut` or `unknown`.
@@ -58,17 +59,17 @@ pub(crate) struct Line {
 }
 
 const WIDTH: i32 = 360;
-/// Center of the ring of servers.
+/// Center of the ring of nodes.
 const CENTER: (i32, i32) = (180, 165);
-/// Up to this number of members, each line has a label. Beyond it, only lines of this server and broken ones have one.
+/// Largest cluster in which every link is labeled. Beyond that, only local and broken links are.
 const LABELLED_MEMBERS: usize = 5;
-/// Maximum number of members in the diagram. A larger cluster has only the table.
+/// Largest cluster that gets a diagram. Larger ones are shown only as a table.
 pub(crate) const DRAWN_MAX: usize = 12;
-/// Maximum length of a name in characters, to fit under its dot.
+/// Maximum number of characters that fit under a dot.
 const NAME_CHARS: usize = 11;
 
 impl Drawing {
-    /// Draws these members. `None` if there are fewer than two, or too many.
+    /// Lays out the diagram. Returns `None` for fewer than two members or more than `DRAWN_MAX`.
     pub(crate) fn of(members: &[Member<'_>]) -> Option<Self> {
         if members.len() < 2 || members.len() > DRAWN_MAX {
             return None;
@@ -100,7 +101,7 @@ impl Drawing {
 }
 
 impl Line {
-    /// Text alternative for screen readers.
+    /// Returns the text alternative for screen readers.
     fn description(&self) -> String {
         let names = t2("{0} and {1}", &self.names.0, &self.names.1);
         match self.state {
@@ -124,42 +125,40 @@ impl Line {
         } else {
             "cut"
         };
+
         let is_up = state == "up";
-        let round_trip = ends
-            .iter()
-            .filter_map(|end| end.round_trip_micros)
-            .max()
-            .filter(|_| is_up);
+        let round_trip = ends.iter().filter_map(|end| end.round_trip_micros).max();
         // Both ends count the same bytes, one as sent and one as received.
         let traffic = ends.iter().filter_map(|end| end.per_sec).max();
         let is_labelled = members.len() <= LABELLED_MEMBERS || a.is_here || b.is_here || state == "cut";
+
         Self {
             from: positions[one],
             to: positions[other],
             label: is_labelled.then(|| label(members, positions, (one, other))),
             names: (a.name.to_owned(), b.name.to_owned()),
             round_trip: match (state, round_trip) {
-                ("cut", _) => t("cut").to_owned(),
-                (_, Some(micros)) => format::micros(micros),
-                (_, None) => t("unknown").to_owned(),
+                ("cut", _) => t("down##a link").to_owned(),
+                (_, Some(micros)) if is_up => format::micros(micros),
+                _ => t("unknown").to_owned(),
             },
-            traffic: match traffic.filter(|_| is_up) {
-                Some(bytes) => format!("{}/s", format::bytes(&bytes)),
-                None if state == "cut" => t("no traffic").to_owned(),
-                None => t("unknown").to_owned(),
+            traffic: match traffic {
+                Some(bytes) if is_up => format!("{}/s", format::bytes(&bytes)),
+                _ if state == "cut" => t("no traffic").to_owned(),
+                _ => t("unknown").to_owned(),
             },
             state,
         }
     }
 }
 
-/// State of a link, as reported by one end.
+/// Returns the state of the link to `to`, as reported by `from`.
 fn end<'a>(from: &Member<'a>, to: &Member<'_>) -> Option<&'a LinkInfo> {
     from.report?.links.iter().find(|link| link.node == to.node)
 }
 
-/// Positions of the dots, and the height of the diagram. Two members are side by side; more form a ring that starts at
-/// the top.
+/// Returns the dot positions and the diagram height. Two members sit side by side; more form a ring starting at the
+/// top.
 fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
     if count == 2 {
         return (vec![(70, 62), (290, 62)], 124);
@@ -177,11 +176,11 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
     (places, lowest + 44)
 }
 
-/// Position of a line's label: in the middle, or nearer to one end if another line crosses there.
+/// Places a link's label at its midpoint, or closer to one end if other links cross there.
 fn label(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> (i32, i32) {
     let (from, to) = (positions[one], positions[other]);
     let are_neighbours = other - one == 1 || other - one == members.len() - 1;
-    // Distance from the first end, in percent.
+    // How far along the link the label sits.
     let way = match (members.len() > LABELLED_MEMBERS, are_neighbours) {
         (true, _) if members[one].is_here => 64,
         (true, _) if members[other].is_here => 36,

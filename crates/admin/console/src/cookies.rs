@@ -1,4 +1,4 @@
-//! Cookies of the console.
+//! Cookie names, attributes and parsing, plus CSRF protection for pre-login forms.
 
 use axum::{
     http::{
@@ -13,34 +13,36 @@ use subtle::ConstantTimeEq;
 
 use crate::Channel;
 
-/// A cookie.
+/// The cookies used by the console and the end-user pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cookie {
-    /// Token of a login.
+    /// Console login token.
     Login,
-    /// Token of a login that still needs the code of the second factor.
+    /// Token for a login that is awaiting its 2FA code.
     Code,
-    /// Token from the server's terminal, during setup.
+    /// Setup token, as printed to the server's terminal.
     Setup,
     /// Domain chosen during setup, encoded.
     SetupDomain,
-    /// Token of the invitation that the setup has made, for the welcome page.
+    /// Token for the invitation created during setup, which the welcome page displays.
     Invitation,
     /// The selected language.
     Language,
-    /// Name of the browser's time zone. The script of the pages sets it.
+    /// The browser's IANA time zone name, set by JavaScript.
     TimeZone,
-    /// CSRF token for forms before login (double-submit cookie).
+    /// CSRF token for pre-login forms (double-submit cookie).
     Form,
-    /// A login at a provider that is under way, encoded.
+    /// Encoded state of an SSO login in progress.
     SignOn,
-    /// Token of a login at the page for users.
+    /// Account portal login token.
     User,
 }
 
 impl Cookie {
-    /// The `__Host-` prefix means that only this host can have set the cookie, and only over TLS (RFC 6265bis
-    /// §4.1.3.2). Browsers refuse this prefix without TLS, which is possible only on the server's own machine.
+    /// Returns the cookie's name.
+    ///
+    /// The `__Host-` prefix guarantees that the cookie was set by this hostname over TLS (RFC 6265bis §4.1.3.2).
+    /// Browsers reject the prefix over plain HTTP, which is allowed only from the local machine.
     fn name(self, channel: Channel) -> &'static str {
         match (self, channel) {
             (Self::Login, Channel::Tls) => "__Host-hearth",
@@ -65,7 +67,7 @@ impl Cookie {
         }
     }
 
-    /// The cookie's value in a request.
+    /// Reads the cookie's value from request headers.
     pub(crate) fn read(self, headers: &HeaderMap, channel: Channel) -> Option<&str> {
         let name = self.name(channel);
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
@@ -74,7 +76,7 @@ impl Cookie {
             .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// `Set-Cookie` value for a cookie that lasts until the browser is closed.
+    /// Builds a `Set-Cookie` value that expires when the browser closes.
     pub(crate) fn set(self, value: &str, channel: Channel) -> Option<HeaderValue> {
         let secure = match channel {
             Channel::Tls => "; Secure",
@@ -86,7 +88,7 @@ impl Cookie {
             .ok()
     }
 
-    /// `Set-Cookie` value that deletes the cookie.
+    /// Builds a `Set-Cookie` value that deletes the cookie.
     pub(crate) fn unset(self, channel: Channel) -> Option<HeaderValue> {
         self.set("; Max-Age=0", channel)
     }
@@ -97,26 +99,26 @@ pub(crate) fn with(cookie: Option<HeaderValue>, response: impl IntoResponse) -> 
     (AppendHeaders(cookie.map(|cookie| (SET_COOKIE, cookie))), response).into_response()
 }
 
-/// The login token of a request. It has not been checked yet.
+/// Returns the request's login token, without validating it.
 pub(crate) fn login(headers: &HeaderMap, channel: Channel) -> Option<Token> {
     Token::read(Cookie::Login.read(headers, channel)?)
 }
 
-/// The token of a login that waits for a code.
+/// Returns the token for a login that is awaiting its 2FA code.
 pub(crate) fn code(headers: &HeaderMap, channel: Channel) -> Option<Token> {
     Token::read(Cookie::Code.read(headers, channel)?)
 }
 
-/// CSRF token for forms before login: the one in the browser's cookie, or a new one.
+/// Returns the pre-login CSRF token from the browser's cookie, or generates a new one.
 pub(crate) fn form_token(headers: &HeaderMap, channel: Channel) -> String {
     let kept = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
     kept.map_or_else(new_secret, str::to_owned)
 }
 
-/// Whether the CSRF token of a form matches the browser's cookie.
+/// Returns whether the submitted CSRF token matches the browser's cookie.
 pub(crate) fn is_own_form(headers: &HeaderMap, channel: Channel, sent: &str) -> bool {
-    let kept = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
-    kept.is_some_and(|kept| is_same(kept, sent))
+    let expected = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
+    expected.is_some_and(|expected| is_same(expected, sent))
 }
 
 /// Compares two secrets in constant time.
@@ -128,7 +130,7 @@ fn is_form_token(text: &str) -> bool {
     URL_SAFE_NO_PAD.decode(text).is_ok_and(|bytes| bytes.len() == 32)
 }
 
-/// 256 random bits, as text.
+/// Generates 256 random bits, encoded as base64url.
 pub(crate) fn new_secret() -> String {
     URL_SAFE_NO_PAD.encode(base::random::bytes::<32>())
 }
@@ -139,7 +141,7 @@ mod tests {
 
     fn check(header: &str, channel: Channel, expected: Option<&str>) {
         let mut headers = HeaderMap::new();
-        headers.insert(COOKIE, header.parse().expect("a header's value"));
+        headers.insert(COOKIE, header.parse().expect("valid header value"));
         assert_eq!(Cookie::Login.read(&headers, channel), expected, "{header}");
     }
 

@@ -1,4 +1,4 @@
-//! Error pages.
+//! Error pages and template rendering helpers.
 
 use askama::Template;
 use axum::{
@@ -13,7 +13,7 @@ use crate::{
     language::{filters, t},
 };
 
-/// An error for a client that may not be logged in: status and reason.
+/// A status and message, rendered without the console layout because the client may not be logged in.
 pub(crate) struct PlainError(pub(crate) StatusCode, pub(crate) &'static str);
 
 #[derive(Template)]
@@ -32,7 +32,7 @@ struct FramedPage<'a> {
     why: &'a str,
 }
 
-/// An error page without menu and banner.
+/// Renders an error page without the menu and banner.
 pub(crate) fn bare(status: StatusCode, why: &str) -> Response {
     let page = BarePage {
         style: assets::style(),
@@ -43,13 +43,13 @@ pub(crate) fn bare(status: StatusCode, why: &str) -> Response {
     (status, rendered(&page)).into_response()
 }
 
-/// An error page with menu and banner.
+/// Renders an error page with the menu and banner.
 pub(crate) fn framed(mut frame: Frame, status: StatusCode, why: &str) -> Response {
     frame.title = title(status).to_owned();
     (status, rendered(&FramedPage { frame, why })).into_response()
 }
 
-/// HTTP status for an error of `ops`.
+/// Maps an operation error to an HTTP status.
 pub(crate) fn status(error: &OpsError) -> StatusCode {
     match error {
         OpsError::Denied { .. } => StatusCode::FORBIDDEN,
@@ -84,18 +84,18 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
     }
 }
 
-/// Renders a page as HTML.
+/// Renders a template as an HTML response. On failure, logs the error and responds with 500.
 pub(crate) fn rendered(page: &impl Template) -> Response {
     match page.render() {
         Ok(html) => Html(html).into_response(),
         Err(error) => {
-            tracing::error!(%error, "could not render a page");
+            tracing::error!(%error, "failed to render page");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }
 }
 
-/// Renders a page that shows this error, if there is one. The HTTP status fits it.
+/// Renders a template with the HTTP status that corresponds to `error`, or 200 if there is none.
 pub(crate) fn rendered_with(page: &impl Template, error: Option<&OpsError>) -> Response {
     (error.map_or(StatusCode::OK, status), rendered(page)).into_response()
 }
@@ -104,7 +104,7 @@ fn title(status: StatusCode) -> &'static str {
     match status {
         StatusCode::BAD_REQUEST => t("Invalid request"),
         StatusCode::UNAUTHORIZED => t("Please log in"),
-        StatusCode::FORBIDDEN => t("Not allowed"),
+        StatusCode::FORBIDDEN => t("Access denied"),
         StatusCode::NOT_FOUND => t("Not found"),
         StatusCode::SERVICE_UNAVAILABLE => t("The database is not responding"),
         _ => t("The request failed"),

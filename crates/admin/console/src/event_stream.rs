@@ -1,4 +1,5 @@
-//! Live updates of pages with server-sent events. Each event has the new contents of one element; its name says which.
+//! Live page updates over server-sent events (SSE). An event's name identifies a page element, and its data is the new
+//! HTML for that element.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -25,31 +26,31 @@ use crate::{
     page_request::PageRequest,
 };
 
-/// Time after which a browser reconnects.
+/// How long the browser waits before reconnecting.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Interval of comments that keep proxies from closing an idle connection.
+/// How often to send an SSE comment so that proxies do not close an idle connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// Interval of checks whether the user is still logged in.
+/// How often to verify that the user is still logged in.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The source of a page's updates.
 pub(crate) trait Source: Send + Sync + 'static {
-    /// Waits until something may have changed; `false` if there will be no more changes.
+    /// Waits until something may have changed. Returns `false` once the source is exhausted.
     fn changed(&mut self) -> impl Future<Output = bool> + Send;
 
-    /// Reads the current state, and adds what has changed to `updates`.
+    /// Reads the current state and queues any changes in `updates`.
     fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) -> impl Future<Output = ()> + Send;
 }
 
-/// Events to be sent.
+/// Queue of pending events, with the oldest at the end.
 #[derive(Default)]
 pub(crate) struct SseUpdates(Vec<Event>);
 
 impl SseUpdates {
-    /// Replaces the contents of an element, if they differ from `before`.
+    /// Replaces an element's contents, unless they are identical to what was last sent.
     pub(crate) fn put(&mut self, element: &'static str, page: &impl Template, before: &mut String) {
         let Ok(html) = page.render() else { return };
-        // A carriage return would end a line of the event stream.
+        // SSE treats a carriage return as a line terminator.
         let html = html.replace('\r', " ");
         if html != *before {
             before.clone_from(&html);
@@ -57,7 +58,7 @@ impl SseUpdates {
         }
     }
 
-    /// Appends to an element.
+    /// Appends to an element's contents.
     pub(crate) fn add(&mut self, element: &'static str, page: &impl Template) {
         if let Ok(html) = page.render() {
             self.0
@@ -78,9 +79,9 @@ struct EventStream<S> {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Reason for sending an update.
+/// The reason the stream woke up.
 enum Wakeup {
-    /// The stream ends.
+    /// The stream should close.
     End,
     Source,
     Banner,
@@ -92,15 +93,13 @@ struct BannerPage<'a> {
     banner: &'a Banner,
 }
 
-/// Sends the updates of a source, and those of the banner. Ends when the server stops, the user is logged out, or the
-/// source ends.
+/// Streams updates from `source` and the banner until the node stops, the login ends or the source is exhausted.
 pub(crate) fn stream(request: PageRequest, source: impl Source) -> Response {
     let limit = Arc::clone(&request.console.live);
     open_stream(request, source, &limit)
 }
 
-/// Like [`stream()`], for pages on which only the banner changes. They have a limit of their own, because there are many
-/// of them.
+/// Like [`stream()`], for pages that update only their banner. These are numerous, so they have a separate limit.
 pub(crate) fn stream_banner(request: PageRequest, source: impl Source) -> Response {
     let limit = Arc::clone(&request.console.banners);
     open_stream(request, source, &limit)
@@ -114,6 +113,7 @@ fn open_stream(request: PageRequest, source: impl Source, limit: &Arc<Semaphore>
         )
         .into_response();
     };
+
     let stream = EventStream {
         summaries: request.services().clustering.watch_summary(),
         banner: String::new(),
@@ -168,7 +168,7 @@ impl<S: Source> EventStream<S> {
         }
     }
 
-    /// Waits for the next reason to send an update.
+    /// Waits for a change or for shutdown, periodically revalidating the login.
     async fn wait(&mut self) -> Wakeup {
         loop {
             let check = tokio::time::sleep_until(self.checked_at + LOGIN_CHECK_INTERVAL);
@@ -195,7 +195,7 @@ impl<S: Source> EventStream<S> {
             .subsystem::<Logins>()
             .find(token, address, false)
             .await;
-        // If the database does not answer, the user stays logged in.
+        // A database outage should not log the user out.
         found.map_or(true, |found| found.is_some_and(|login| login.actor == *actor))
     }
 }

@@ -1,20 +1,20 @@
-//! Fields of forms and query strings.
+//! Form and query string parsing, and URL building.
 
 use axum::extract::{FromRequest, Multipart, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Names and values of the fields. A missing field is empty. If a field occurs twice, the first one counts.
+/// Parsed form or query fields. A missing field reads as empty; for a repeated field, the first value wins.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
-/// An option of a field.
+/// One option in a select box or checkbox list.
 pub(crate) struct Choice {
     pub(crate) value: String,
     pub(crate) label: String,
     pub(crate) is_selected: bool,
 }
 
-/// Maximum number of fields. No form of the console has more.
+/// Fields beyond this count are ignored. No console form has that many.
 const FIELDS_MAX: usize = 256;
 
 impl Fields {
@@ -28,7 +28,7 @@ impl Fields {
         )
     }
 
-    /// Parses `multipart/form-data`, the encoding of forms with files. `None` if it is invalid.
+    /// Parses `multipart/form-data`, as sent by forms with file uploads. Returns `None` if the body is malformed.
     pub(crate) async fn parse_multipart(request: Request) -> Option<Self> {
         let mut parts = Multipart::from_request(request, &()).await.ok()?;
         let mut fields = Vec::new();
@@ -43,23 +43,23 @@ impl Fields {
         Some(Self(fields))
     }
 
-    /// All fields, unchanged.
+    /// Iterates over all names and raw values.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Value of a field, unchanged. Empty if it is missing.
+    /// Returns a field's raw value, or an empty string if it is missing.
     pub(crate) fn raw(&self, name: &str) -> &str {
         self.sent(name).unwrap_or_default()
     }
 
-    /// Value of a field, unchanged. `None` if it is missing.
+    /// Returns a field's raw value, or `None` if it is missing.
     pub(crate) fn sent(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
     }
 
-    /// All non-empty values of a field that can occur several times.
+    /// Returns all non-empty values of a repeated field.
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
         let found = self
             .0
@@ -68,13 +68,13 @@ impl Fields {
         found.map(|(_, value)| value.as_str()).collect()
     }
 
-    /// Value of a field without surrounding spaces and without control characters.
+    /// Returns a field's value, trimmed and stripped of control characters.
     pub(crate) fn get(&self, name: &str) -> String {
         let text = self.raw(name).trim();
         text.chars().filter(|character| !character.is_control()).collect()
     }
 
-    /// Whether a checkbox is ticked.
+    /// Returns whether a checkbox is checked.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         self.raw(name) == "yes"
     }
@@ -86,7 +86,7 @@ impl From<Vec<(String, String)>> for Fields {
     }
 }
 
-/// A URL with these query fields, except empty ones. The path may have a query already.
+/// Appends the non-empty `fields` to `path` as query parameters. `path` may already have a query string.
 pub(crate) fn address(path: &str, fields: &[(&str, &str)]) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
@@ -99,11 +99,11 @@ pub(crate) fn address(path: &str, fields: &[(&str, &str)]) -> String {
     }
 }
 
-/// Encodes a text as one segment of a path.
+/// Percent-encodes `text` as a single path segment.
 pub(crate) fn segment(text: &str) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'@');
     match text.strip_prefix('.') {
-        // Browsers resolve the segments `.` and `..`.
+        // Browsers normalize `.` and `..` segments away.
         Some(rest) => format!("%2E{}", utf8_percent_encode(rest, ENCODED)),
         None => utf8_percent_encode(text, ENCODED).to_string(),
     }
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn any_input_can_be_parsed() {
         let fields = Fields::parse(b"a=1&a=2&b=+x%00%0a+&c&%ff=%ff&d=yes");
-        assert_eq!(fields.raw("a"), "1", "the first counts");
+        assert_eq!(fields.raw("a"), "1", "the first value should win");
         assert_eq!(fields.all("a"), ["1", "2"]);
         assert_eq!(fields.get("b"), "x");
         assert_eq!((fields.raw("c"), fields.raw("nothing")), ("", ""));

@@ -1,4 +1,4 @@
-//! Times, sizes and counts as text. Between a number and its unit is a no-break space.
+//! Formats times, sizes and counts for display. Numbers are joined to their units with a no-break space.
 
 use std::{fmt::Display, mem, time::Duration};
 
@@ -6,15 +6,15 @@ use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 
 use crate::language::{self, n, t, t1, t2};
 
-/// Distance from now, in days, beyond which [`ago`] gives the date.
+/// Beyond this many days from now, [`ago`] shows the date instead of a relative time.
 const AGO_DAYS_MAX: u64 = 30;
 
-/// The browser's time zone, or UTC while that is unknown. Pages show and read all times in it.
+/// Returns the browser's time zone, or UTC if it is not known yet. Pages display and parse all times in this zone.
 pub(crate) fn zone() -> TimeZone {
     language::time_zone().unwrap_or(TimeZone::UTC)
 }
 
-/// Name of [`zone`].
+/// Returns the display name of [`zone`].
 pub(crate) fn zone_name() -> String {
     zone().iana_name().unwrap_or("UTC").replace('_', " ")
 }
@@ -23,7 +23,7 @@ fn local(time: &Timestamp, pattern: &str) -> String {
     time.to_zoned(zone()).strftime(pattern).to_string()
 }
 
-/// A time that is not the browser's own says so.
+/// Appends "UTC" if the browser's time zone is unknown.
 fn with_zone(text: String) -> String {
     match language::time_zone() {
         Some(_) => text,
@@ -31,37 +31,37 @@ fn with_zone(text: String) -> String {
     }
 }
 
-/// A time, to the second.
+/// Formats a date and time with second precision.
 pub(crate) fn time(time: &Timestamp) -> String {
     with_zone(local(time, "%Y-%m-%d %H:%M:%S"))
 }
 
-/// A time, to the minute.
+/// Formats a date and time with minute precision.
 pub(crate) fn minute(time: &Timestamp) -> String {
     with_zone(local(time, "%Y-%m-%d %H:%M"))
 }
 
-/// The date.
+/// Formats the local date.
 pub(crate) fn day(time: &Timestamp) -> String {
     local(time, "%Y-%m-%d")
 }
 
-/// The date in UTC, for data that is counted by such days.
+/// Formats the UTC date, for data that is aggregated by UTC day.
 pub(crate) fn utc_day(time: &Timestamp) -> String {
     time.strftime("%Y-%m-%d").to_string()
 }
 
-/// The time of day, with milliseconds.
+/// Formats the time of day with millisecond precision.
 pub(crate) fn clock(time: &Timestamp) -> String {
     local(time, "%H:%M:%S%.3f")
 }
 
-/// Date and time of day, with milliseconds.
+/// Formats a date and time with millisecond precision.
 pub(crate) fn moment(time: &Timestamp) -> String {
     local(time, "%Y-%m-%d %H:%M:%S%.3f")
 }
 
-/// The distance of a time from now, in its largest unit. The script of the pages keeps it up to date in the same way.
+/// Formats a time relative to now, in the largest whole unit. `live.js` refreshes it using the same rules.
 pub(crate) fn ago(time: &Timestamp) -> String {
     distance(*time, Timestamp::now())
 }
@@ -80,7 +80,7 @@ fn distance(time: Timestamp, now: Timestamp) -> String {
     }
 }
 
-/// Start of a day. `text` is a date such as 2026-11-28; `days_later` is added to it.
+/// Parses a date such as 2026-11-28, adds `days_later`, and returns the start of that day in the local time zone.
 pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
     let day: Date = text.parse().ok()?;
     let day = day.checked_add(Span::new().days(days_later)).ok()?;
@@ -88,12 +88,12 @@ pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
     Some(start.timestamp())
 }
 
-/// Reads a date with a time of day, such as 2026-11-28T14:30.
+/// Parses a local date and time such as 2026-11-28T14:30.
 pub(crate) fn read_time(text: &str) -> Option<Timestamp> {
     zone().to_timestamp(text.parse().ok()?).ok()
 }
 
-/// A number, with its digits in groups of three.
+/// Formats a number with thousands separators.
 pub(crate) fn count(count: u64) -> String {
     match count {
         0..1_000 => count.to_string(),
@@ -105,12 +105,12 @@ pub(crate) fn count(count: u64) -> String {
     }
 }
 
-/// A time in RFC 3339 format with microseconds, for other programs.
+/// Formats a time as RFC 3339 with microsecond precision, for machine-readable output.
 pub(crate) fn exact_time(time: Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
-/// The product name of a database.
+/// Returns the product name for a database kind.
 pub(crate) fn database(kind: &str) -> &'static str {
     match kind {
         "sqlite" => "SQLite",
@@ -120,18 +120,18 @@ pub(crate) fn database(kind: &str) -> &'static str {
     }
 }
 
-/// The availability of a session in words. `show` is the element of its presence (RFC 6121 §4.7.2.1).
+/// Returns the label for a presence `<show/>` value (RFC 6121 §4.7.2.1).
 pub(crate) fn availability(show: Option<&str>) -> &'static str {
     match show {
         Some("away") => t("away"),
-        Some("xa") => t("away for long"),
+        Some("xa") => t("extended away"),
         Some("dnd") => t("do not disturb"),
         Some("chat") => t("free to chat"),
         _ => t("available"),
     }
 }
 
-/// A duration in seconds, shown in its two largest units. The second one is left out if it is 0.
+/// Formats a duration using its two largest units, omitting the second if it is zero.
 pub(crate) fn span(secs: u64) -> String {
     let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
     with_units(&match (days, hours, minutes, secs % 60) {
@@ -145,7 +145,7 @@ pub(crate) fn span(secs: u64) -> String {
     })
 }
 
-/// Joins each number and its unit with a no-break space, so that a line never ends between them.
+/// Joins each number to its unit with a no-break space.
 fn with_units(text: &str) -> String {
     let mut previous = ' ';
     let joined = text
@@ -157,12 +157,12 @@ fn with_units(text: &str) -> String {
     joined.collect()
 }
 
-/// Seconds between two times.
+/// Returns the seconds elapsed between two times, or 0 if `to` is earlier.
 pub(crate) fn secs_between(from: Timestamp, to: Timestamp) -> u64 {
     u64::try_from(to.duration_since(from).as_secs()).unwrap_or(0)
 }
 
-/// A duration in seconds, rounded down to minutes.
+/// Formats a duration, rounded down to whole minutes.
 pub(crate) fn minutes(secs: u64) -> String {
     match secs / 60 {
         0 => t("less than a minute").to_owned(),
@@ -170,13 +170,13 @@ pub(crate) fn minutes(secs: u64) -> String {
     }
 }
 
-/// Text for a server that has not reported for this time.
+/// Describes a node that has not reported for `secs` seconds.
 pub(crate) fn silence(secs: u64, now: Timestamp) -> String {
     let since = now.checked_sub(Duration::from_secs(secs)).unwrap_or(Timestamp::MIN);
-    t2("silent for {0}, since {1}", span(secs), time(&since))
+    t2("unresponsive for {0}, since {1}", span(secs), time(&since))
 }
 
-/// A short duration in microseconds, shown in milliseconds.
+/// Formats microseconds as milliseconds, with one decimal place below 100 ms.
 pub(crate) fn micros(micros: u64) -> String {
     match micros {
         0..100_000 => millis(decimal(micros / 100)),
@@ -184,27 +184,25 @@ pub(crate) fn micros(micros: u64) -> String {
     }
 }
 
-/// A duration in milliseconds.
 pub(crate) fn millis(millis: impl Display) -> String {
     format!("{millis}\u{a0}ms")
 }
 
-/// A percentage.
 pub(crate) fn percent(percent: impl Display) -> String {
     format!("{percent}\u{a0}%")
 }
 
-/// Thousandths as a percentage.
+/// Formats per-mille CPU usage as a percentage.
 pub(crate) fn cpu(permille: &u64) -> String {
     percent(decimal(*permille))
 }
 
-/// Tenths per second as a rate.
+/// Formats a rate given in tenths per second.
 pub(crate) fn per_sec(tenths: u64) -> String {
     format!("{}/s", decimal(tenths))
 }
 
-/// Tenths as a number, with the decimal separator of the page's language. A whole number has none.
+/// Formats tenths as a decimal number with the locale's separator, omitting a zero fraction.
 fn decimal(tenths: u64) -> String {
     match tenths % 10 {
         0 => count(tenths / 10),
@@ -212,7 +210,7 @@ fn decimal(tenths: u64) -> String {
     }
 }
 
-/// A size in bytes, rounded to KiB, MiB or GiB.
+/// Formats a size in B, KiB, MiB or GiB, with at most one decimal place.
 pub(crate) fn bytes(count: &u64) -> String {
     const STEP: u64 = 1024;
     match *count {
@@ -228,7 +226,7 @@ fn tenths(count: u64, unit: u64, name: &str) -> String {
     format!("{}\u{a0}{name}", decimal(u64::try_from(tenths).unwrap_or(u64::MAX)))
 }
 
-/// Percentage of a part. `None` if the whole is 0.
+/// Returns `part` as a percentage of `whole`, or `None` if `whole` is 0.
 pub(crate) fn share(part: u64, whole: u64) -> Option<u64> {
     (whole > 0).then(|| u64::try_from(u128::from(part) * 100 / u128::from(whole)).unwrap_or(100))
 }
@@ -311,7 +309,7 @@ mod tests {
                 shown.map(Option::unwrap_or_default),
                 ["2026-02-01 00:30", "2026-08-01 01:30"]
             );
-            assert_eq!(day_start("2026-03-29", 1), at("2026-03-29T22:00Z"), "a day of 23 hours");
+            assert_eq!(day_start("2026-03-29", 1), at("2026-03-29T22:00Z"), "DST makes this a 23-hour day");
             assert_eq!(read_time("2026-01-31T12:00"), at("2026-01-31T11:00Z"));
         });
         berlin.await;

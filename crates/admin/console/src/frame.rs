@@ -1,4 +1,4 @@
-//! The common parts of every page: menu, banner and the user.
+//! The layout shared by all console pages: menu, cluster status banner and current user.
 
 use ops::{
     Role,
@@ -14,22 +14,21 @@ use crate::{
     menu::{self, MenuGroup, Tab},
 };
 
-/// Data for the common parts of a page.
+/// Template data for the shared layout.
 pub(crate) struct Frame {
-    /// Heading of the page.
     pub(crate) title: String,
-    /// Message about the change that the user has just made, if there was one.
+    /// Flash message confirming the user's last change.
     pub(crate) notice: Option<String>,
     pub(crate) menu: Vec<MenuGroup>,
-    /// Pages under the same entry of the menu.
+    /// The pages in the current menu section.
     pub(crate) tabs: Vec<Tab>,
-    /// Address of the chapter of the manual for this page.
+    /// URL of the manual chapter that covers this page.
     pub(crate) chapter: String,
     pub(crate) banner: Banner,
-    /// Address and role of the user.
+    /// The user's JID.
     pub(crate) who: String,
     pub(crate) role: String,
-    /// Decides which buttons the page has: [`Frame::may`].
+    /// Determines which buttons are shown; see [`Frame::may`].
     permissions: Role,
     /// CSRF token for all forms.
     pub(crate) csrf: String,
@@ -38,7 +37,7 @@ pub(crate) struct Frame {
     pub(crate) icon: &'static str,
 }
 
-/// State of the cluster, shown on every page.
+/// The cluster status shown on every page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Banner {
     /// `calm`, `good`, `warn` or `bad`.
@@ -46,11 +45,10 @@ pub(crate) struct Banner {
     pub(crate) text: String,
 }
 
-/// Maximum number of failed or slow servers that the banner names.
+/// Maximum number of failed or slow nodes that the banner lists by name.
 const NAMED_MAX: usize = 3;
 
 impl Frame {
-    /// Data for this page and this user.
     pub(crate) fn new(title: &str, path: &str, user: &CurrentUser, headline: &ClusterSummary) -> Self {
         let role = user.actor.role();
         let (menu, tabs) = menu::menu(role, path);
@@ -71,14 +69,13 @@ impl Frame {
         }
     }
 
-    /// Whether the user's role allows this operation.
+    /// Returns whether the user's role permits operation `O`.
     pub(crate) fn may<O: ops::Operation>(&self) -> bool {
         O::NEEDS.allows(&self.permissions)
     }
 }
 
 impl Banner {
-    /// Summarises the state of the cluster.
     pub(crate) fn of(headline: &ClusterSummary) -> Self {
         let because = |text: &str| match &headline.problem {
             Some(problem) => format!("{text}: {}", translate_message(problem)),
@@ -86,37 +83,39 @@ impl Banner {
         };
         let total = headline.members + headline.failed.len();
         let failed = failed_servers(&headline.failed);
+
         let (severity, text) = match (headline.state, headline.members, failed) {
             (NodeState::Alone, _, _) if headline.problem.is_some() => {
-                ("bad", because(t("This server is not in the cluster")))
+                ("bad", because(t("This node is not in the cluster")))
             }
-            (NodeState::Alone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is off"))),
-            (NodeState::Alone, _, None) => ("calm", t("Clustering is off").to_owned()),
+            (NodeState::Alone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is disabled"))),
+            (NodeState::Alone, _, None) => ("calm", t("Clustering is disabled").to_owned()),
             (NodeState::Member, members, Some(failed)) => {
                 ("bad", format!("{}: {failed}", t2("{0} of {1} members", members, total)))
             }
-            (NodeState::Member, 0 | 1, None) => ("warn", t("Only member of its cluster: no failover").to_owned()),
+            (NodeState::Member, 0 | 1, None) => ("warn", t("Single-node cluster: no failover").to_owned()),
             (NodeState::Member, members, None) => {
                 let senior = headline.senior.as_deref();
                 let text = match senior {
-                    Some(name) => t2("{0} members, senior {1}", members, name),
-                    None => t1("{0} members, no senior at the moment", members),
+                    Some(name) => t2("{0} members, leader {1}", members, name),
+                    None => t1("{0} members, currently no leader", members),
                 };
                 ("good", text)
             }
-            (NodeState::Joining, ..) => ("warn", because(t("This server is joining the cluster"))),
+            (NodeState::Joining, ..) => ("warn", because(t("This node is joining the cluster"))),
             (NodeState::Fenced, ..) => (
                 "bad",
-                because(t("This server is cut off from its cluster and is not serving clients")),
+                because(t("This node is cut off from the cluster and is not serving clients")),
             ),
             (NodeState::Draining, ..) => (
                 "warn",
-                t("This server is handing over its sessions and will then stop").to_owned(),
+                t("This node is draining its sessions and will then stop").to_owned(),
             ),
             (NodeState::Silent | NodeState::Unknown, ..) => {
-                ("bad", because(t("This server’s cluster state is unknown")))
+                ("bad", because(t("This node’s cluster state is unknown")))
             }
         };
+
         match slow_servers(&headline.slow) {
             Some(slow) if severity != "bad" => Self {
                 severity: "warn",
@@ -127,26 +126,26 @@ impl Banner {
     }
 }
 
-/// Names the slow servers. `None` if there are none.
+/// Lists the slow nodes, or returns `None` if there are none.
 fn slow_servers(slow: &[SlowServer]) -> Option<String> {
     let names: Vec<&str> = slow.iter().map(|server| server.name.as_str()).collect();
     match names.len() {
         0 => None,
         1 => Some(t1("{0} is slow", names[0])),
         2..=NAMED_MAX => Some(t1("{0} are slow", names.join(", "))),
-        count => Some(t1("{0} servers are slow", count)),
+        count => Some(t1("{0} nodes are slow", count)),
     }
 }
 
-/// Names the failed servers, and says since when. `None` if there are none.
+/// Lists the failed nodes and when they stopped responding, or returns `None` if there are none.
 fn failed_servers(failed: &[FailedServer]) -> Option<String> {
     let describe = |server: &FailedServer| match &server.silent_since {
-        Some(since) => t2("{0} silent since {1}", &server.name, format::minute(since)),
+        Some(since) => t2("{0} unresponsive since {1}", &server.name, format::minute(since)),
         None => t1("{0} cut off from the cluster", &server.name),
     };
     let mut all: Vec<String> = failed.iter().take(NAMED_MAX).map(describe).collect();
     if failed.len() > NAMED_MAX {
-        all.push(t1("{0} more##failed servers", failed.len() - NAMED_MAX));
+        all.push(t1("{0} more##failed nodes", failed.len() - NAMED_MAX));
     }
     (!all.is_empty()).then(|| all.join(", "))
 }

@@ -1,5 +1,5 @@
-//! Forms whose login had ended when they were sent. Nothing that was typed gets lost: the login form keeps their fields,
-//! and after the login they can be sent again.
+//! Preserves forms submitted after the login expired. The login form carries the original fields as hidden inputs, and
+//! the user can resubmit them after logging in.
 
 use askama::Template;
 use axum::{
@@ -10,10 +10,10 @@ use ops::access::Token;
 
 use crate::{assets, error_page::rendered, fields::Fields, language::filters, pages::login::safe_path};
 
-/// A form that was not handled.
+/// A form submission that is waiting for the user to log in again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeptForm {
-    /// Path that it was sent to.
+    /// The path that the form was posted to.
     path: String,
     fields: Vec<(String, String)>,
 }
@@ -27,15 +27,16 @@ struct ContinuePage<'a> {
     form: &'a KeptForm,
 }
 
-/// Name of the login form's field for the path, and prefix of the names of all kept fields.
+/// Name of the hidden field that carries the original path.
 const PATH: &str = "kept-path";
+/// Prefix added to the name of each preserved field.
 const PREFIX: &str = "kept:";
-/// Forms that end a login. There is nothing to continue.
+/// Logout forms, which are pointless to resubmit.
 const ENDS_LOGIN: [&str; 2] = ["/logout", "/me/logout-everywhere"];
 
 impl KeptForm {
-    /// Keeps a form. None if the browser does not say that a page of the console has sent it: nobody must be able to
-    /// make an administrator continue with the form of another site.
+    /// Captures a submitted form. Returns `None` unless the browser confirms that it came from a console page, so that
+    /// an attacker cannot trick an administrator into resubmitting a cross-site form.
     pub(crate) fn of(request: &Parts, fields: &Fields) -> Option<Self> {
         let path = safe_path(request.uri.path());
         let is_kept = path != "/" && !ENDS_LOGIN.contains(&path) && is_own_page(&request.headers);
@@ -45,7 +46,7 @@ impl KeptForm {
         })
     }
 
-    /// Reads the form that a login form has kept.
+    /// Recovers the original form from a login form's hidden fields.
     pub(crate) fn read(login: &Fields) -> Option<Self> {
         let path = safe_path(login.raw(PATH));
         let kept = login.iter();
@@ -56,7 +57,7 @@ impl KeptForm {
         })
     }
 
-    /// Hidden fields for the login form.
+    /// Encodes the form as hidden fields for the login form.
     pub(crate) fn hidden(&self) -> Vec<(String, String)> {
         let path = (PATH.to_owned(), self.path.clone());
         let fields = self.fields.iter();
@@ -64,7 +65,7 @@ impl KeptForm {
         [path].into_iter().chain(fields).collect()
     }
 
-    /// Asks whether to send the form now, with the token of this login.
+    /// Renders a page that offers to resubmit the form with the current login's CSRF token.
     pub(crate) fn ask(&self, status: StatusCode, login: &Token) -> Response {
         let page = ContinuePage {
             style: assets::style(),
@@ -76,7 +77,8 @@ impl KeptForm {
     }
 }
 
-/// Whether the browser says that a page of the console has sent the form. Forms of other sites are refused before.
+/// Returns whether the browser confirms a same-origin submission. Cross-site requests have already been rejected, so
+/// any `Origin` header is ours.
 fn is_own_page(headers: &HeaderMap) -> bool {
     const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     headers.contains_key(ORIGIN) || headers.get(SITE).is_some_and(|site| site == "same-origin")
@@ -96,13 +98,13 @@ mod tests {
 
     fn sent(path: &str, header: (&'static str, &'static str)) -> Option<KeptForm> {
         let request = Request::post(path).header(header.0, header.1).body(Body::empty());
-        let (parts, _) = request.expect("it is valid").into_parts();
+        let (parts, _) = request.expect("valid request").into_parts();
         KeptForm::of(&parts, &Fields::parse(b"csrf=x&body=Hello&jid=a&jid=b"))
     }
 
     #[test]
     fn a_form_comes_back_from_the_login_form_unchanged() {
-        let form = sent("/sessions/announce", ("origin", "https://chat.example.org")).expect("it is kept");
+        let form = sent("/sessions/announce", ("origin", "https://chat.example.org")).expect("form should be preserved");
         let hidden = form.hidden();
         let names: Vec<&str> = hidden.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["kept-path", "kept:body", "kept:jid", "kept:jid"]);

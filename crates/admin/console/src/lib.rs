@@ -1,34 +1,16 @@
-//! The admin console: administration in a browser. Pages, forms and authorization are here; the work is done by the
-//! operations of `ops`.
+//! The web admin console and the end-user web pages. This crate handles pages, forms and authorization, and delegates
+//! the actual work to the operations in `ops`.
 //!
-//! A page is one file in `pages/` and one template in `/web/templates`. `routes()` in its file has the paths, each
-//! with the role of its operation, and `menu` has the entries of the menu. All of these pages need a login, which `auth` checks.
+//! Each console page consists of a module in `pages` and a template in `/web/templates`. The module's `routes()`
+//! declares its paths along with the permission each one requires, and `menu` lists it in the navigation.
 //!
-//! | subject | module |
-//! |---|---|
-//! | all pages together, and the role check | `routes` |
-//! | login, role and CSRF token, checked before any page | `auth` |
-//! | response headers, allowed networks and host names, timeout | `request_checks` |
-//! | password confirmation for critical actions | `reauth` |
-//! | common parts of every page: banner, menu | `frame`, `menu` |
-//! | fields of forms and query strings | `fields` |
-//! | forms whose login had ended | `kept_form` |
-//! | style sheet, scripts and icon | `assets` |
-//! | installed files: those of the chat page and of the manual | `static_files` |
-//! | the manual, and the chapter for each page | `manual` |
-//! | QR codes | `qr_code` |
-//! | translation, and the language of a request | `language/` |
-//! | live updates of pages | `event_stream` |
-//! | diagram of the cluster, charts | `cluster_diagram`, `chart` |
-//! | settings in forms: topics, labels, units, input elements | `topics`, `setting_…` |
-//! | one page | `pages/` |
-//! | pages for invited people, who have no login | `invite/` |
-//! | the page for users | `self_service/` |
-//! | single sign-on, for the console and for users | `sign_on` |
-//! | a host's name, colour and logo on the pages for users | `brand` |
-//! | the chat page | `chat/` |
-//! | start page at the address for web clients | `start_page` |
-//! | chat apps to install | `chat_apps` |
+//! - `request_checks`, `auth`, `routes`: the network, login, CSRF and role checks that run before a page's handler.
+//! - `reauth`, `kept_form`: re-authentication for sensitive actions, and recovery of forms whose login expired.
+//! - `frame`, `menu`, `event_stream`, `language`: shared layout, live updates and localization.
+//! - `topics`, `setting_field`, `setting_units`: property forms.
+//! - `assets`, `static_files`: files embedded in the binary, and files installed on disk.
+//! - `invite`, `self_service`, `chat`, `start_page`: invitations, account portal, web client and landing page.
+//! - `sign_on`: single sign-on (SSO) for administrators and users.
 
 mod assets;
 mod auth;
@@ -77,30 +59,30 @@ pub use routes::{RouteInfo, table};
 pub use self_service::account_pages;
 pub use start_page::start_pages;
 
-/// The connection between browser and listener.
+/// Transport security between the browser and the listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Channel {
-    /// Without TLS: for browsers on this machine only.
+    /// Plain HTTP, only for browsers on this machine.
     Plain,
-    /// With TLS.
+    /// HTTPS.
     Tls,
 }
 
-/// State shared by all handlers. Keep it small: each route has several copies.
+/// State shared by all handlers. Keep it small, because each route holds several clones.
 #[derive(Clone)]
 pub(crate) struct Console {
     services: Arc<Services>,
     /// Initial setup, which creates the first administrator.
     setup: Arc<Setup>,
-    /// Directory of the built manual, which may be missing.
+    /// Directory containing the built manual. May not exist.
     manual: Arc<Path>,
     channel: Channel,
     stop: CancellationToken,
-    /// Changes in progress.
+    /// Tracks in-flight form submissions so that shutdown can wait for them.
     changes: TaskTracker,
-    /// Limit for open pages with live updates.
+    /// Limits concurrent event streams for live pages.
     live: Arc<Semaphore>,
-    /// Limit for open pages on which only the banner changes.
+    /// Limits concurrent banner-only event streams.
     banners: Arc<Semaphore>,
 }
 
@@ -112,13 +94,14 @@ impl FromRef<Console> for Channel {
 
 /// Maximum number of open pages with live updates.
 const LIVE_MAX: usize = 24;
-/// Maximum number of open pages on which only the banner changes. Hidden browser tabs do not count. Both limits
-/// together leave connections free for other requests.
+/// Maximum number of open pages that update only their banner. Background tabs do not count. Together, the two limits
+/// leave connections free for other requests.
 const BANNERS_MAX: usize = 24;
 
-/// Builds the console's router for a listener. Live updates end when `stop` is cancelled. A change is a task of
-/// `changes`, because it goes on when its browser disconnects. Wait for these tasks before the database closes.
-/// `manual` is the directory of the built manual.
+/// Builds the console's router for one listener. `manual` is the directory containing the built manual.
+///
+/// Live updates end when `stop` is canceled. Form submissions are spawned on `changes` so that they complete even if
+/// the browser disconnects; wait for those tasks before closing the database.
 pub fn pages(
     services: Arc<Services>,
     setup: Setup,

@@ -1,5 +1,5 @@
-//! The manual at `/manual/`, and the chapter for each page of the console. mdBook has built its files from
-//! `/web/manual`. It needs no login, because it also helps those who cannot log in.
+//! Serves the manual at `/manual/` and maps console pages to its chapters. mdBook builds the files from `/web/manual`.
+//! No login is required, because the manual also covers login problems.
 
 use axum::{
     extract::{Path, State},
@@ -21,8 +21,8 @@ use crate::{
 
 const FIRST_PAGE: &str = "index.html";
 
-/// Paths of the console, each with its place in the manual. A row also applies to the paths below it, and `*` stands
-/// for any name. The first row that fits decides.
+/// Maps console paths to manual sections. A pattern also matches its subpaths, `*` matches any single segment, and the
+/// first match wins.
 const CHAPTERS: &[(&str, &str)] = &[
     (
         "/abuse/strangers",
@@ -96,19 +96,19 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/", "first-start.html#the-console"),
 ];
 
-/// Chapters that exist in another language, in the directory with its tag.
+/// Translated chapters, each in a directory named after its language tag.
 const TRANSLATED: &[(&str, &str)] = &[
     ("zh-CN", "first-start.html"),
     ("zh-CN", "cluster.html"),
     ("zh-CN", "openfire.html"),
 ];
 
-/// Content security policy of the manual's pages, without that for scripts. They have the console's origin, so they may
-/// send neither requests nor forms. mdBook uses style attributes, and a frame for browsers without scripts.
+/// The manual's content security policy, except for `script-src`. The manual shares the console's origin, so it must
+/// not make requests or submit forms. mdBook needs inline styles, and an iframe when JavaScript is disabled.
 const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; \
                       frame-src 'self'; form-action 'none'; frame-ancestors 'self'; base-uri 'none'";
 
-/// Address of the chapter for the console's page at this path.
+/// Returns the URL of the manual chapter for the console page at `path`.
 pub(crate) fn chapter(path: &str) -> String {
     let fits = |pattern: &str| {
         let mut names = path.split('/');
@@ -119,18 +119,18 @@ pub(crate) fn chapter(path: &str) -> String {
     let place = found.map_or(FIRST_PAGE, |(_, place)| place);
     let (file, language) = (place.split('#').next().unwrap_or(place), language::current().tag);
     if TRANSLATED.contains(&(language, file)) {
-        // Its headings have other anchors.
+        // Drop the fragment, because translated headings have different anchors.
         return format!("/manual/{language}/{file}");
     }
     format!("/manual/{place}")
 }
 
-/// Handler for `/manual`.
+/// Redirects `/manual` to the index page.
 pub(crate) async fn first_page() -> Redirect {
     Redirect::to(&format!("/manual/{FIRST_PAGE}"))
 }
 
-/// Handler for `/manual/{*path}`.
+/// Serves `/manual/{*path}`.
 pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String>) -> Response {
     let directory = &console.manual;
     let found = if path.ends_with(".html") && static_files::is_inside(&path) {
@@ -141,7 +141,7 @@ pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String
     match found {
         Some(response) => response,
         None if fs::metadata(directory.join(FIRST_PAGE)).await.is_ok() => {
-            error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."))
+            error_page::bare(StatusCode::NOT_FOUND, t("Page not found."))
         }
         None => error_page::bare(
             StatusCode::NOT_FOUND,
@@ -153,7 +153,7 @@ pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String
     }
 }
 
-/// Sends a page. The policy allows the scripts in it by their hashes, so nothing from an address can become a script.
+/// Serves an HTML page. Its inline scripts are allowlisted by hash, so a crafted URL cannot inject a script.
 fn page(html: String) -> Response {
     let scripts = html.split("<script>").skip(1);
     let scripts = scripts.filter_map(|rest| Some(rest.split_once("</script>")?.0));

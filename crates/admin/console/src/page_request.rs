@@ -1,4 +1,4 @@
-//! The extractor for all pages: user, path, query and form.
+//! The extractor used by every console page, which bundles the user, path, query and form.
 
 use std::collections::HashMap;
 
@@ -22,19 +22,19 @@ use crate::{
     request_checks,
 };
 
-/// What the handler of a page returns.
+/// The return type of page handlers.
 pub(crate) type Answer = Result<Response, Refusal>;
 
-/// A response instead of the page. With `?`, the error of an operation becomes an error page.
+/// An early exit from a page handler. Operation errors convert into this type, so `?` produces an error page.
 pub(crate) enum Refusal {
-    /// An error page with this status and text.
+    /// An error page with the given status and message.
     Error(StatusCode, String),
-    /// A page that asks for a confirmation first.
+    /// A page that prompts for confirmation before the action proceeds.
     Question(Box<Response>),
 }
 
 impl Refusal {
-    /// An error page with this text.
+    /// Creates a rejection that renders an error page.
     pub(crate) fn new(status: StatusCode, why: &str) -> Self {
         Self::Error(status, why.to_owned())
     }
@@ -46,18 +46,17 @@ impl From<OpsError> for Refusal {
     }
 }
 
-/// A request for a page, or a submitted form.
+/// An authenticated page request or form submission.
 #[derive(Clone)]
 pub(crate) struct PageRequest {
     pub(crate) console: Console,
     pub(crate) user: CurrentUser,
-    /// Fields of the query string.
     pub(crate) query: Fields,
-    /// Fields of the form; empty for a GET request.
+    /// Submitted form fields. Empty for GET requests.
     pub(crate) form: Fields,
-    /// Scheme, host and port of the console, as the browser has them.
+    /// The console's scheme, hostname and port, as seen by the browser.
     pub(crate) origin: String,
-    /// Token of the invitation that the setup has made in this browser.
+    /// Token for the invitation created during setup, if setup ran in this browser.
     pub(crate) first_invitation: Option<String>,
     path: String,
     params: HashMap<String, String>,
@@ -70,13 +69,13 @@ impl FromRequestParts<Console> for PageRequest {
         let Some(user) = parts.extensions.get::<CurrentUser>().cloned() else {
             return Err(PlainError(StatusCode::UNAUTHORIZED, t("You are not logged in.")).into_response());
         };
-        let unreadable = || PlainError(StatusCode::BAD_REQUEST, t("This address is not valid.")).into_response();
+        let unreadable = || PlainError(StatusCode::BAD_REQUEST, t("Invalid URL.")).into_response();
         let params = match RawPathParams::from_request_parts(parts, console).await {
             Ok(params) => params
                 .iter()
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
-            // A path without a page has no parameters.
+            // Requests that match no route have no path parameters.
             Err(RawPathParamsRejection::MissingPathParams(_)) => HashMap::new(),
             Err(_) => return Err(unreadable()),
         };
@@ -96,37 +95,35 @@ impl FromRequestParts<Console> for PageRequest {
 }
 
 impl PageRequest {
-    /// The services of `ops`.
     pub(crate) fn services(&self) -> &Services {
         &self.console.services
     }
 
-    /// Runs an operation for the user.
+    /// Runs an operation on behalf of the logged-in user.
     pub(crate) fn call<O: Operation>(&self, request: O) -> BoxFuture<'_, Result<O::Output, OpsError>> {
         self.services().call(self.actor(), request)
     }
 
-    /// Whether the user's role is sufficient for this operation.
+    /// Returns whether the user's role permits operation `O`.
     pub(crate) fn may<O: Operation>(&self) -> bool {
         O::NEEDS.allows(self.actor().role())
     }
 
-    /// The user, as `ops` checks permissions.
+    /// Returns the identity that `ops` authorizes against.
     pub(crate) fn actor(&self) -> &Actor {
         &self.user.actor
     }
 
-    /// The path.
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    /// A parameter of the path, by its name in the table of routes.
+    /// Returns a named path parameter, or an empty string if the route does not declare it.
     pub(crate) fn param(&self, name: &str) -> &str {
         self.params.get(name).map_or("", String::as_str)
     }
 
-    /// Hosts that the user may see, and the one that the request is about. By default that is the first.
+    /// Returns the hosts visible to the user, and the selected host, which defaults to the first.
     pub(crate) async fn hosts(&self) -> Result<(Vec<String>, String), OpsError> {
         let hosts = self.call(ListDomains).await?;
         let named = [self.form.get("host"), self.query.get("host")];
@@ -135,12 +132,13 @@ impl PageRequest {
         Ok((hosts, host))
     }
 
-    /// The page of a list that begins after this field of the query. The user can choose another size.
+    /// Builds a pagination request from the cursor in query parameter `field`. The user can override the default
+    /// `size`.
     pub(crate) fn page(&self, field: &str, size: u32) -> Page {
         Page::after(self.query.raw(field), paging::size(&self.query, size))
     }
 
-    /// The links of that page: see [`Paging::new`].
+    /// Builds the pagination links; see [`Paging::new`].
     pub(crate) fn paging(
         &self,
         field: &str,
@@ -151,7 +149,7 @@ impl PageRequest {
         Paging::new(&self.query, field, size, next.map(|next| next.to_string()), url)
     }
 
-    /// The common parts of a page with this title.
+    /// Builds the shared layout for a page with the given title.
     pub(crate) async fn frame(&self, title: &str) -> Frame {
         let summary = self.services().clustering.summary().await;
         let mut frame = Frame::new(title, &self.path, &self.user, &summary);
@@ -159,26 +157,26 @@ impl PageRequest {
         frame
     }
 
-    /// Answers a successful change: redirects to a page that shows this notice.
+    /// Redirects to `path` after a successful change, showing `notice` as a flash message.
     pub(crate) fn done(&self, path: &str, notice: Label) -> Response {
         self.done_saying(path, notice.translate())
     }
 
-    /// Like [`PageRequest::done`], with a notice that is translated already.
+    /// Like [`PageRequest::done`], but takes an already translated notice.
     pub(crate) fn done_saying(&self, path: &str, notice: &str) -> Response {
         let signature = self.user.token.sign(notice);
         Redirect::to(&address(path, &[("done", notice), ("signature", &signature)])).into_response()
     }
 
-    /// The notice of the previous change. Its signature proves that it comes from [`PageRequest::done`], not from a
-    /// link on another site.
+    /// Returns the flash message from the query string. Its signature proves that it came from [`PageRequest::done`]
+    /// rather than a crafted link.
     fn notice(&self) -> Option<String> {
         let notice = self.query.sent("done")?;
         let signature = self.user.token.sign(notice);
         cookies::is_same(&signature, self.query.raw("signature")).then(|| notice.to_owned())
     }
 
-    /// The response for a refusal.
+    /// Converts a rejection into a response.
     pub(crate) async fn refuse(&self, refusal: Refusal) -> Response {
         match refusal {
             Refusal::Error(status, why) => error_page::framed(self.frame("").await, status, &why),

@@ -1,7 +1,7 @@
-//! Links between the pages of a list. The template `paging.html` shows them.
+//! Cursor-based pagination links, rendered by `paging.html`.
 //!
-//! Lists are read forwards, from a cursor. So the address of a page carries the cursors of the pages before it, and no
-//! list needs a second query for the way back.
+//! Lists can only be read forward from a cursor. To support going back without a reverse query, each page's URL carries
+//! a trail of the preceding pages' cursors.
 
 use crate::{
     fields::{Fields, address},
@@ -9,39 +9,39 @@ use crate::{
     language::{t1, t3},
 };
 
-/// Numbers of entries on a page that the user can choose.
+/// Page sizes that the user can choose from.
 const SIZES: [u32; 4] = [25, 50, 100, 200];
-/// Maximum size of the earlier cursors in an address, in bytes before encoding. The oldest ones are left out.
+/// Maximum size of the cursor trail before URL encoding. The oldest cursors are dropped first.
 const TRAIL_BYTES_MAX: usize = 1_000;
-/// Stands between two cursors. No cursor has control characters.
+/// Separates cursors in the trail. Cursors never contain control characters.
 const SEPARATOR: &str = "\t";
 
-/// The place of a page in its list, and the links to other pages.
+/// A page's position in its list, and links to other pages.
 pub(crate) struct Paging {
-    /// Whether this is the first page.
     pub(crate) is_first: bool,
     pub(crate) first: String,
-    /// `None` on the first page, and if the address does not have its cursor.
+    /// `None` on the first page, or if the previous cursor is not in the trail.
     pub(crate) previous: Option<String>,
     /// `None` on the last page.
     pub(crate) next: Option<String>,
-    /// Such as "Page 2" or "51–100 of 2,002". Empty if it is unknown.
+    /// A position label such as "Page 2" or "51–100 of 2,002". Empty if the position is unknown.
     pub(crate) place: String,
-    /// Sizes of a page, each with its link; the present one has none. Empty if the list is short.
+    /// Each page size and its link, which is `None` for the current size. Empty if the list needs no pagination.
     pub(crate) sizes: Vec<(u32, Option<String>)>,
-    /// Number of entries on the pages before this one.
+    /// Number of entries before this page, if known.
     skipped: Option<u64>,
 }
 
-/// The number of entries on a page: that in the query, or the default of the list.
+/// Returns the page size requested in the query, or `default` if it is missing or not allowed.
 pub(crate) fn size(query: &Fields, default: u32) -> u32 {
     let chosen = query.raw("size").parse().ok();
     chosen.filter(|size| SIZES.contains(size)).unwrap_or(default)
 }
 
 impl Paging {
-    /// The links of the page whose cursor is in this field of the query. The next page begins at the cursor `next`.
-    /// `url` makes the address of the page at a cursor, which is empty for the first one.
+    /// Builds the links for the page whose cursor is in query parameter `field`.
+    ///
+    /// `next` is the following page's cursor. `url` maps a cursor to a page URL; the first page's cursor is empty.
     pub(crate) fn new(
         query: &Fields,
         field: &str,
@@ -57,6 +57,7 @@ impl Paging {
             query.raw("page").parse().ok()
         };
         let number = number.filter(|number| *number > 0);
+
         let link = |cursor: &str, number: Option<u32>, trail: &[&str], size: u32| {
             let number = number.map(|number| number.to_string()).unwrap_or_default();
             let size = if size == default_size {
@@ -69,6 +70,7 @@ impl Paging {
                 &[("size", &size), ("page", &number), ("back", &joined(trail))],
             )
         };
+
         let mut trail: Vec<&str> = query.raw("back").split(SEPARATOR).filter(|it| !it.is_empty()).collect();
         let first = link("", None, &[], size);
         let previous = match trail.split_last() {
@@ -78,12 +80,13 @@ impl Paging {
         };
         trail.extend((!is_first).then_some(cursor));
         let next = next.map(|next| link(&next, number.and_then(|number| number.checked_add(1)), &trail, size));
+
         let is_long = !is_first || next.is_some() || size != default_size;
-        let sizes = SIZES.into_iter().filter(|_| is_long);
+        let sizes = if is_long { SIZES.to_vec() } else { Vec::new() };
         Self {
             place: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
             skipped: number.map(|number| u64::from(number - 1) * u64::from(size)),
-            sizes: sizes
+            sizes: sizes.into_iter()
                 .map(|other| (other, (other != size).then(|| link("", None, &[], other))))
                 .collect(),
             is_first,
@@ -93,9 +96,9 @@ impl Paging {
         }
     }
 
-    /// Names the entries of the page, for a list whose length is known. With `is_cut`, it is longer than `total`.
+    /// Labels the page with its entry range and the total, which is only a lower bound if the count was truncated.
     pub(crate) fn with_total(mut self, shown: usize, total: u64, is_cut: bool) -> Self {
-        if let Some(skipped) = self.skipped.filter(|_| shown > 0) {
+        if let Some(skipped) = self.skipped && shown > 0 {
             let last = skipped + shown as u64;
             let [from, to, total] = [skipped + 1, last, total.max(last)].map(format::count);
             self.place = match is_cut {
@@ -107,7 +110,7 @@ impl Paging {
     }
 }
 
-/// The last cursors that fit into an address.
+/// Joins as many of the most recent cursors as fit in `TRAIL_BYTES_MAX`.
 fn joined(trail: &[&str]) -> String {
     let mut bytes = 0;
     let too_many = trail.iter().rposition(|cursor| {
@@ -121,7 +124,7 @@ fn joined(trail: &[&str]) -> String {
 mod tests {
     use super::*;
 
-    /// The page at an address, in a list whose cursors are long numbers.
+    /// Opens `url` in an endless list whose cursors are 99-digit numbers.
     fn open(url: &str) -> Paging {
         let query = Fields::parse(url.split_once('?').unwrap_or_default().1.as_bytes());
         let next = format!("{:099}", query.raw("after").parse().unwrap_or(0) + 1);

@@ -1,11 +1,11 @@
-//! QR codes (ISO/IEC 18004), as SVG with a single path inside the page.
+//! Renders QR codes (ISO/IEC 18004) as a single inline SVG path.
 
 use qrcode::{Color, EcLevel, QrCode};
 
-/// Width of the light margin in modules (§9.1).
+/// Width of the quiet zone, in modules (§9.1).
 const MARGIN: usize = 4;
 
-/// Data for the template.
+/// A QR code, ready to embed in a template.
 pub(crate) struct Picture {
     /// Width and height in modules.
     pub(crate) side: usize,
@@ -13,7 +13,7 @@ pub(crate) struct Picture {
     pub(crate) path: String,
 }
 
-/// Creates the QR code of a text; `None` if the text is too long.
+/// Encodes `text` as a QR code. Returns `None` if it is too long.
 pub(crate) fn of(text: &str) -> Option<Picture> {
     let code = QrCode::with_error_correction_level(text, EcLevel::M).ok()?;
     let width = code.width();
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_qr_code_has_three_finder_patterns_and_a_margin() {
-        let picture = of("otpauth://totp/x").expect("it is short");
+        let picture = of("otpauth://totp/x").expect("short input should fit");
         for corner in ["M4 4h1v1h-1z", "M10 10h1v1h-1z"] {
             assert!(picture.path.contains(corner), "{corner}");
         }

@@ -1,5 +1,5 @@
-//! Password confirmation before critical actions, in case somebody else uses an open browser. The confirmation form
-//! keeps the fields of the original form, so that the action continues at once.
+//! Re-authentication before sensitive actions, which guards against misuse of an unattended browser. The prompt carries
+//! the original form's fields, so the action proceeds as soon as the user confirms.
 
 use askama::Template;
 use axum::{
@@ -32,18 +32,18 @@ struct Page<'a> {
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
     needs_code: bool,
-    /// Whether the administrator can confirm only at a provider.
+    /// Whether the administrator can re-authenticate only through single sign-on (SSO).
     uses_sign_on: bool,
-    /// Providers at which the administrator can confirm instead.
+    /// Identity providers that can be used instead of a password.
     providers: Vec<Link>,
     error: Option<String>,
 }
 
-/// Names of the fields for password and code. No other form uses them.
+/// This and the next field name are reserved for the prompt, so they cannot clash with the original form's fields.
 const PASSWORD: &str = "proof-password";
 const CODE: &str = "proof-code";
 
-/// Path of the page after a confirmation at a provider, which happens in another tab.
+/// The landing page after SSO re-authentication, which takes place in a separate tab.
 const CONFIRMED: &str = "/me/confirmed";
 
 #[derive(Template)]
@@ -59,12 +59,12 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn confirmed(request: PageRequest) -> Answer {
     Ok(rendered(&ConfirmedPage {
-        frame: request.frame(t("Confirm that it is you")).await,
+        frame: request.frame(t("Confirm your identity")).await,
         is_proven: request.user.is_proven,
     }))
 }
 
-/// Requires a recent password confirmation for a page.
+/// Wraps `page` so that it prompts for credentials unless the user authenticated recently.
 pub(crate) fn require_reauth(page: MethodRouter<Console>, console: &Console) -> MethodRouter<Console> {
     page.layer(from_fn_with_state(console.clone(), check))
 }
@@ -81,10 +81,12 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
     if user.is_proven {
         return next.run(request).await;
     }
+
     let path = request.uri().path().to_owned();
     if fields.raw(PASSWORD).is_empty() {
         return show_form(&console, &user, &path, &fields, None).await;
     }
+
     let (password, code) = (Password::new(fields.raw(PASSWORD).to_owned()), fields.raw(CODE));
     let logins = console.services.subsystem::<Logins>();
     let confirmation = logins.prove(&user.actor, &user.token, &password, code, client);
@@ -110,7 +112,7 @@ async fn show_form(
     let host = actor.rsplit('@').next();
     let page = Page {
         providers: sign_on::console_links(&console.services, host, CONFIRMED),
-        frame: Frame::new(t("Confirm that it is you"), path, user, &summary),
+        frame: Frame::new(t("Confirm your identity"), path, user, &summary),
         path,
         fields: fields
             .iter()
@@ -121,7 +123,7 @@ async fn show_form(
             .unwrap_or(false),
         needs_code: user.has_second_factor,
         error: error.map(|error| match error {
-            LoginError::Wrong => t("the password is wrong").to_owned(),
+            LoginError::Wrong => t("incorrect password").to_owned(),
             error => translate_message(&error),
         }),
     };

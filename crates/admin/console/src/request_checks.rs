@@ -1,4 +1,5 @@
-//! Middleware for all pages: checks of network, host name and origin, timeout, response headers.
+//! Middleware for all pages: validates the client network, hostname and origin, enforces a timeout, and sets security
+//! headers.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -23,20 +24,19 @@ use axum::{
 
 use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
 
-/// Longer than any page needs; the slowest ones wait for other nodes or for the database.
+/// Long enough for the slowest pages, which wait for peers or the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-// A block must have time to say that its removal goes on.
+// A block request needs enough time left to report that its cleanup continues in the background.
 const _: () = assert!(2 * ops::abuse::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
 
-/// Content security policy: only the console's own scripts, styles and images are loaded, other sites cannot embed it,
-/// and forms are sent only to it.
+/// Content security policy that allows only same-origin scripts, styles, images and form targets, and forbids framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
-/// `Strict-Transport-Security` (RFC 6797) for half a year, without subdomains.
+/// `Strict-Transport-Security` (RFC 6797) for 180 days, excluding subdomains.
 const HSTS: &str = "max-age=15552000";
 
-/// Adds the middleware to these pages.
+/// Applies this middleware to the console's router.
 pub(crate) fn wrap(pages: Router, console: &Console) -> Router {
     pages.layer(from_fn_with_state(console.clone(), handle))
 }
@@ -49,9 +49,9 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
         None if !is_known_host(&console, host).await => error_page::bare(
             StatusCode::MISDIRECTED_REQUEST,
             t(
-                "The console does not accept this host name. This protects against DNS rebinding. Use the server’s \
-                 address instead, or allow the name by running this on the server: hearth property set console.hosts \
-                 <name>",
+                "The console does not accept this hostname, to protect against DNS rebinding. Use the server’s IP \
+                 address instead, or allow the hostname by running this on the server: hearth property set \
+                 console.hosts <name>",
             ),
         ),
         None => match without_last_slash(&request) {
@@ -59,6 +59,7 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
             None => respond(request, next).await,
         },
     };
+
     set_security_headers(response.headers_mut());
     if needs_hsts(console.channel, host) {
         response
@@ -71,11 +72,11 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
 async fn respond(request: Request, next: Next) -> Response {
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => error_page::bare(StatusCode::GATEWAY_TIMEOUT, t("This took too long. Try again.")),
+        Err(_) => error_page::bare(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")),
     }
 }
 
-/// The checks, the timeout and the headers of pages at the address for web clients. `refuse` makes the error page.
+/// Applies the checks, timeout and security headers for end-user pages on the public HTTP listeners.
 pub(crate) async fn serve_public(
     channel: Channel,
     refuse: fn(StatusCode, &str) -> Response,
@@ -85,22 +86,22 @@ pub(crate) async fn serve_public(
     let mut response = if request.method() == Method::POST && is_cross_site(request.headers()) {
         refuse(
             StatusCode::FORBIDDEN,
-            t("This form was sent by another site. Nothing was done."),
+            t("This form was submitted from another site. No changes were made."),
         )
     } else if !is_private(channel, &request) {
         refuse(
             StatusCode::FORBIDDEN,
-            t("This page needs an encrypted connection: use an address that begins with https."),
+            t("This page requires an encrypted connection. Use a link that begins with https."),
         )
     } else {
         let response = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
-        response.unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, t("This took too long. Try again.")))
+        response.unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")))
     };
     set_security_headers(response.headers_mut());
     response
 }
 
-/// Scheme, host and port at which a browser has reached the console. The host name has been checked.
+/// Returns the console's origin as seen by the browser. The middleware has already validated the hostname.
 pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
     let peer = parts
@@ -123,7 +124,7 @@ pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
     format!("{}://{host}", if has_tls { "https" } else { "http" })
 }
 
-/// The address of the page that somebody means who has added a slash at its end.
+/// Returns the canonical URL to redirect to if the request path has a trailing slash.
 fn without_last_slash(request: &Request) -> Option<String> {
     let (path, query) = (request.uri().path(), request.uri().query());
     let page = path.trim_end_matches('/');
@@ -134,7 +135,7 @@ fn without_last_slash(request: &Request) -> Option<String> {
     })
 }
 
-/// The host name that the browser used, without the port.
+/// Returns the requested hostname without the port, or `None` if it is missing, malformed or ambiguous.
 pub(crate) fn host_of(request: &Request) -> Option<String> {
     let mut lines = request.headers().get_all(HOST).iter();
     let authority = match (request.uri().authority(), lines.next()) {
@@ -149,62 +150,67 @@ pub(crate) fn host_of(request: &Request) -> Option<String> {
 
 async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
     match host {
-        // Without an answer from the database, an unknown name is not trusted.
+        // Fail closed if the database cannot be queried.
         Some(host) => console.services.server.is_named(host).await.unwrap_or(false),
         None => false,
     }
 }
 
-/// Whether to tell the browser to use only TLS for this name.
+/// Returns whether to send the HSTS header for this hostname.
 fn needs_hsts(channel: Channel, host: Option<&str>) -> bool {
     channel == Channel::Tls && host.is_some_and(|host| !is_loopback(host))
 }
 
-/// Loopback names. HSTS for them would also affect all other servers on this machine.
+/// Returns whether `host` is a loopback name or IP address, for which HSTS would affect every other local web server
+/// too.
 fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.to_canonical().is_loopback())
 }
 
+/// Returns an error response if the request's method, framing, transport, client network or origin is unacceptable.
 fn rejection(console: &Console, request: &Request) -> Option<Response> {
     if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
         let mut response = error_page::bare(
             StatusCode::METHOD_NOT_ALLOWED,
-            t("This method is not supported; only GET, HEAD and POST are."),
+            t("Unsupported request method. Only GET, HEAD and POST are allowed."),
         );
         response
             .headers_mut()
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
         return Some(response);
     }
+
     // RFC 9112 §6.1: a request with both `Transfer-Encoding` and `Content-Length` could be smuggled past a proxy.
-    // Browsers never send forms in chunks.
+    // Browsers never use chunked encoding for forms.
     if request.headers().contains_key(TRANSFER_ENCODING) {
         let mut response = error_page::bare(
             StatusCode::BAD_REQUEST,
-            t("A form needs a Content-Length header; chunked requests are not accepted."),
+            t("Forms require a Content-Length header. Chunked requests are not accepted."),
         );
         response
             .headers_mut()
             .insert(CONNECTION, HeaderValue::from_static("close"));
         return Some(response);
     }
+
     if console.channel == Channel::Plain && !is_local(request) {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
                 "Unencrypted access to the console is only allowed from the server’s own machine. Use the HTTPS \
-                 address (admin.tls_listen), or connect through a tunnel.",
+                 URL (admin.tls_listen), or connect through a tunnel.",
             ),
         ));
     }
+
     let Some(client) = client(request) else {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
-                "This request came through a proxy that is not listed or does not pass on your address. Run on the \
-                 server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For or \
-                 Forwarded, not both.",
+                "This request came through a reverse proxy that is not trusted or does not forward your IP \
+                 address. Run this on the server: hearth property set http.proxies <addresses>. The proxy must \
+                 send either X-Forwarded-For or Forwarded, not both.",
             ),
         ));
     };
@@ -216,33 +222,37 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
-                "Access to this console is not allowed from your network. To allow it, run on the server: hearth \
-                 property set console.allowed <networks>",
+                "Access to this console is not allowed from your network. To allow it, run this on the server: \
+                 hearth property set console.allowed <networks>",
             ),
         ));
     }
+
     (request.method() == Method::POST && is_cross_site(request.headers())).then(|| {
         error_page::bare(
             StatusCode::FORBIDDEN,
-            t("This form was sent by another site. Nothing was done."),
+            t("This form was submitted from another site. No changes were made."),
         )
     })
 }
 
-/// The client's address, also behind a proxy. The listener provides it. `None`: a proxy does not say whose request it is.
+/// Returns the client's IP address as determined by the listener, which takes reverse proxies into account. Returns
+/// `None` if a proxy did not identify the client.
 pub(crate) fn client(request: &Request) -> Option<IpAddr> {
     let client = request.extensions().get::<ConnectInfo<IpAddr>>();
     client.map(|ConnectInfo(address)| *address)
 }
 
-/// Whether the connection comes from this machine: from a browser here, or from a proxy.
+/// Returns whether the TCP peer, either a browser or a proxy, is on this machine.
 fn is_local(request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     peer.is_some_and(|ConnectInfo(address)| address.ip().to_canonical().is_loopback())
 }
 
-/// Whether nobody can read the passwords that this page asks for on their way to this machine. Without TLS, only
-/// browsers on this machine and listed proxies can send them. Proxies use TLS with the browser, unless they say no.
+/// Returns whether passwords are protected in transit.
+///
+/// Without TLS, only local browsers and trusted proxies qualify. A proxy is assumed to terminate TLS unless it sends
+/// `X-Forwarded-Proto: http`.
 fn is_private(channel: Channel, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
@@ -252,8 +262,10 @@ fn is_private(channel: Channel, request: &Request) -> bool {
     channel == Channel::Tls || (is_trusted && scheme.is_none_or(|scheme| scheme != "http"))
 }
 
-/// Whether, according to the browser, another site sent this form. Older browsers only name the address of the page.
-/// That is compared with the `Host` header, which a proxy may have replaced.
+/// Returns whether the browser reports the request as cross-site.
+///
+/// Prefers `Sec-Fetch-Site`. Older browsers send only `Origin`, which has to be compared with a `Host` header that a
+/// proxy may have rewritten.
 fn is_cross_site(headers: &HeaderMap) -> bool {
     const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
@@ -270,8 +282,8 @@ fn is_cross_site(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Adds the security headers that the response does not have yet. The referrer policy is `same-origin`, because with a
-/// stricter one browsers omit the `Origin` of forms.
+/// Adds any security headers that the response lacks. The referrer policy is `same-origin` because a stricter one makes
+/// browsers withhold `Origin` on form submissions.
 pub(crate) fn set_security_headers(headers: &mut HeaderMap) {
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -310,12 +322,12 @@ mod tests {
             ("//", None),
             ("//evil.example/", None),
         ] {
-            let request = Request::get(address).body(Body::empty()).expect("it is valid");
+            let request = Request::get(address).body(Body::empty()).expect("valid request");
             assert_eq!(without_last_slash(&request).as_deref(), expected, "{address}");
         }
         let form = Request::post("/accounts/new/")
             .body(Body::empty())
-            .expect("it is valid");
+            .expect("valid request");
         assert_eq!(without_last_slash(&form), None, "a redirect would lose the form");
     }
 
@@ -348,7 +360,7 @@ mod tests {
         check(&[("host", "a:1"), ("sec-fetch-site", "cross-site")], true);
         let origin = ("origin", "https://a");
         check(&[("host", "a"), origin, ("sec-fetch-site", "cross-site")], true);
-        // A proxy has replaced the host.
+        // A proxy rewrote the `Host` header.
         check(&[("host", "b:1"), origin, ("sec-fetch-site", "same-origin")], false);
     }
 
@@ -365,8 +377,8 @@ mod tests {
             (Channel::Plain, "127.0.0.1", "192.0.2.1", "http", false),
         ] {
             let request = Request::get("/").header("x-forwarded-proto", scheme);
-            let mut request = request.body(Body::empty()).expect("it is valid");
-            let [peer, browser]: [IpAddr; 2] = [peer, browser].map(|text| text.parse().expect("an address"));
+            let mut request = request.body(Body::empty()).expect("valid request");
+            let [peer, browser]: [IpAddr; 2] = [peer, browser].map(|text| text.parse().expect("valid IP address"));
             request
                 .extensions_mut()
                 .insert(ConnectInfo(SocketAddr::new(peer, 4711)));

@@ -1,4 +1,4 @@
-//! Collects the routes of all pages, and checks the role that each one needs.
+//! The route table, which collects every page's routes and attaches their role checks.
 
 use axum::{
     Router,
@@ -19,21 +19,21 @@ use crate::{
     pages, reauth, sign_on,
 };
 
-/// Method, path and required role of a page.
+/// A route's method, path and access requirements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RouteInfo {
     /// `GET` or `POST`.
     pub method: &'static str,
-    /// Path with parameters in braces.
+    /// Path pattern, with parameters in braces.
     pub path: &'static str,
-    /// Required role.
+    /// The permission that the user's role must grant.
     pub needs: Needs,
-    /// Whether it needs a recent password confirmation, because it grants rights or ends something. Always true for
-    /// changes that only owners may make.
+    /// Whether the route requires recent authentication because it grants access or is destructive. Always true for
+    /// owner-only POST routes.
     pub needs_reauth: bool,
 }
 
-/// A page, or a form that changes something. The file of its handler has it in `routes()`.
+/// A route and its handler, declared in the page module's `routes()` function.
 pub(crate) struct Route {
     info: RouteInfo,
     handler: MethodRouter<Console>,
@@ -41,13 +41,13 @@ pub(crate) struct Route {
 
 type Handler = Arc<dyn Fn(PageRequest) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// All pages that need a login.
+/// Describes every route that requires a login.
 #[must_use]
 pub fn table() -> Vec<RouteInfo> {
     routes().into_iter().map(|route| route.info).collect()
 }
 
-/// All pages that need a login.
+/// Collects the routes that require a login.
 fn routes() -> Vec<Route> {
     [
         pages::overview::routes(),
@@ -136,7 +136,7 @@ fn routes() -> Vec<Route> {
     .collect()
 }
 
-/// Router for all pages of the table, each with its role check.
+/// Builds the router for pages that require a login, adding each route's role and re-authentication checks.
 pub(crate) fn protected(console: &Console) -> Router<Console> {
     let router = routes().into_iter().fold(Router::new(), |router, route| {
         let page = if route.info.needs_reauth {
@@ -149,7 +149,7 @@ pub(crate) fn protected(console: &Console) -> Router<Console> {
     router.fallback(not_found)
 }
 
-/// Router for the pages that need no login.
+/// Builds the router for pages that do not require a login.
 pub(crate) fn public(console: &Console) -> Router {
     use pages::setup;
     Router::new()
@@ -176,17 +176,17 @@ pub(crate) fn public(console: &Console) -> Router {
 }
 
 async fn not_found(request: PageRequest) -> Response {
-    let refusal = Refusal::new(StatusCode::NOT_FOUND, t("There is no page at this address."));
+    let refusal = Refusal::new(StatusCode::NOT_FOUND, t("Page not found."));
     request.refuse(refusal).await
 }
 
-/// Browsers request this path automatically; the pages name another icon.
+/// Responds with 404. Browsers request `/favicon.ico` automatically, even though the pages declare a different icon.
 async fn no_icon() -> Response {
-    PlainError(StatusCode::NOT_FOUND, t("There is no such icon.")).into_response()
+    PlainError(StatusCode::NOT_FOUND, t("Icon not found.")).into_response()
 }
 
 impl Route {
-    /// A page.
+    /// Declares a GET route.
     pub(crate) fn get<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = Answer> + Send + 'static,
@@ -199,7 +199,7 @@ impl Route {
         )
     }
 
-    /// A form that changes something.
+    /// Declares a POST route.
     pub(crate) fn post<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
         F: Future<Output = Answer> + Send + 'static,
@@ -229,7 +229,7 @@ impl Route {
         Self { info, handler }
     }
 
-    /// Requires a recent password confirmation, whatever role is needed.
+    /// Requires recent authentication even if the route is not owner-only.
     pub(crate) fn with_reauth(mut self) -> Self {
         self.info.needs_reauth = true;
         self

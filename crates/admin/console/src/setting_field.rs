@@ -1,4 +1,4 @@
-//! A setting in a form, with the input elements that fit its value.
+//! Renders a property as the form control that suits its type, and parses the submitted value.
 
 use ops::{
     OpsError,
@@ -12,40 +12,39 @@ use crate::{
     setting_units::Measure,
 };
 
-/// Longest list in a field of one line, in bytes.
+/// Lists longer than this many bytes get a text area instead of a single-line input.
 const LINE_MAX: usize = 60;
 
-/// A setting in a form.
+/// The form control for a property or backend setting.
 pub(crate) struct SettingField {
     pub(crate) info: Property,
-    /// Name and id of the input element.
+    /// The input's `name` and `id`.
     pub(crate) id: String,
     pub(crate) label: String,
-    /// Whether its name is shown, as a link to its history.
+    /// Whether to show the property name as a link to its history.
     pub(crate) has_link: bool,
     pub(crate) is_switch: bool,
-    /// Whether the value may have several lines.
+    /// Whether to render a text area.
     pub(crate) has_lines: bool,
     pub(crate) choices: Vec<Choice>,
-    /// Units of a number. Their values are their sizes.
+    /// Unit options for a numeric value. Each option's value is its multiplier.
     pub(crate) units: Vec<Choice>,
-    /// Contents of the input element.
     pub(crate) value: String,
-    /// Value when the form was opened.
+    /// The value when the form was loaded, used to detect edits and conflicts.
     pub(crate) was: String,
     pub(crate) default: String,
-    /// Description of the allowed values, unless the form offers them all.
+    /// Describes the allowed values. `None` if the control already lists them.
     pub(crate) allowed: Option<String>,
-    /// Reason why it cannot be changed here.
+    /// Explains why the value is read-only here.
     pub(crate) locked: Option<String>,
     pub(crate) needs_restart: bool,
-    /// Value that the user confirms by saving again.
+    /// A value that the user can confirm by saving again.
     pub(crate) to_confirm: Option<String>,
     pub(crate) error: Option<String>,
 }
 
 impl SettingField {
-    /// A field with the present value of a setting.
+    /// Creates a control that shows the current value.
     pub(crate) fn new(info: Property, id: &str) -> Self {
         let measure = Measure::of(&info.name);
         let was = info.value.to_string();
@@ -53,7 +52,7 @@ impl SettingField {
             Some(value) => measure.split(value),
             None => (0, 1),
         };
-        // The value of a secret is hidden, and has no type.
+        // A secret's value is redacted, so it carries no type.
         let is_switch = info.value.as_bool().is_some();
         let mut field = Self {
             id: id.to_owned(),
@@ -85,7 +84,7 @@ impl SettingField {
         field
     }
 
-    /// The field with what a form has sent, after an error.
+    /// Repopulates the control from a submitted form, for redisplay after an error.
     pub(crate) fn with_sent(mut self, form: &Fields) -> Self {
         let Some(value) = sent_value(form, &self.id, &self.info) else {
             return self;
@@ -103,14 +102,14 @@ impl SettingField {
         self
     }
 
-    /// The field with a warning. The user confirms the value that was sent by saving again.
+    /// Adds a warning. Saving the same value again confirms it.
     pub(crate) fn with_warning(mut self, warning: &str, form: &Fields) -> Self {
         self.to_confirm = sent_value(form, &self.id, &self.info);
         self.error = Some(warning.to_owned());
         self
     }
 
-    /// Text for an error, which stands beside the field.
+    /// Returns the error message to display next to the control.
     pub(crate) fn error_text(&self, error: &OpsError) -> String {
         match (error, &self.allowed) {
             (OpsError::BadValue { .. }, Some(allowed)) => t1("invalid value (expected: {0})", allowed),
@@ -119,13 +118,14 @@ impl SettingField {
     }
 }
 
-/// The value of a setting that a form sends. None if the form does not have the setting.
+/// Returns the submitted value in canonical form, or `None` if the form does not include this field.
 pub(crate) fn sent_value(form: &Fields, id: &str, info: &Property) -> Option<String> {
     let Some(text) = form.sent(id) else {
-        // Browsers do not send switches that are off.
+        // Browsers omit unchecked checkboxes.
         let is_off = info.value.as_bool().is_some() && value_before(form, id).is_some();
         return is_off.then(|| false.to_string());
     };
+
     let text = plain(text);
     if matches!(info.value, Value::List(_)) {
         return Some(plain_list(&text));
@@ -137,38 +137,38 @@ pub(crate) fn sent_value(form: &Fields, id: &str, info: &Property) -> Option<Str
     })
 }
 
-/// Value of a setting when its form was opened.
+/// Returns the value that the field had when the form was loaded.
 pub(crate) fn value_before(form: &Fields, id: &str) -> Option<String> {
     form.sent(&format!("was:{id}")).map(plain)
 }
 
-/// A value without surrounding spaces. Browsers send other line breaks than the server has.
+/// Trims a value and converts the CRLF line endings that browsers send to LF.
 pub(crate) fn plain(text: &str) -> String {
     text.trim().replace("\r\n", "\n")
 }
 
-/// A list as the server writes it. In a form, its parts can also stand on lines of their own.
+/// Converts a comma- or newline-separated list to the canonical comma-separated form.
 fn plain_list(text: &str) -> String {
     let parts = text.split([',', '\n']).map(str::trim);
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
 }
 
-/// Whether a list is too long for a field of one line.
+/// Returns whether `value` is a list that is too long for a single-line input.
 fn is_long_list(value: &Value) -> bool {
     matches!(value, Value::List(_)) && value.to_string().len() > LINE_MAX
 }
 
-/// Name of the field with the value that the user was warned about.
+/// Returns the name of the hidden field that holds the value awaiting confirmation.
 pub(crate) fn confirmation_field(id: &str) -> String {
     format!("confirmed:{id}")
 }
 
-/// Name of the field for the unit of a number.
+/// Returns the name of a numeric field's unit selector.
 fn unit_field(id: &str) -> String {
     format!("unit:{id}")
 }
 
-/// A value of a setting for people, with its unit.
+/// Formats a value for display, including its unit.
 pub(crate) fn in_words(info: &Property, value: &Value) -> String {
     match value {
         Value::Int(number) => Measure::of(&info.name).text(*number),
@@ -177,7 +177,7 @@ pub(crate) fn in_words(info: &Property, value: &Value) -> String {
     }
 }
 
-/// Label of a value. Values without a label are shown as they are.
+/// Returns a value's label, falling back to the value itself.
 fn choice(info: &Property, value: &str) -> String {
     let mut labels = info.choices.iter().zip(&info.choice_labels);
     match (labels.find(|(word, _)| *word == value), value) {
@@ -188,12 +188,12 @@ fn choice(info: &Property, value: &str) -> String {
     }
 }
 
-/// Origin of a value.
+/// Describes where a property's effective value comes from.
 pub(crate) fn source(info: &Property) -> String {
     match info.source {
         PropertySource::Default => t("default").to_owned(),
-        PropertySource::Cluster => t("set for all servers").to_owned(),
-        PropertySource::Node => t("set for this server").to_owned(),
+        PropertySource::Cluster => t("set for all nodes").to_owned(),
+        PropertySource::Node => t("set for this node").to_owned(),
         PropertySource::Pinned => t1("pinned by {0}", info.pinned_by.as_deref().unwrap_or_default()),
     }
 }

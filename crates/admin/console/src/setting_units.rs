@@ -1,11 +1,11 @@
-//! Units of numbers in settings.
+//! Units for numeric properties, inferred from the property name.
 
 use crate::{
     format,
     language::{Label, n, t1},
 };
 
-/// Unit of a number.
+/// The base unit of a numeric property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Measure {
     Count,
@@ -17,7 +17,7 @@ pub(crate) enum Measure {
     BytesPerSecond,
 }
 
-/// Ends of the names of properties, with the unit of their values. The first match decides.
+/// Maps property name suffixes to units. The first match wins.
 const NAMES: &[(&str, Measure)] = &[
     ("bytes_per_second", Measure::BytesPerSecond),
     ("_per_second", Measure::PerSecond),
@@ -32,7 +32,7 @@ const KIB: i64 = 1 << 10;
 const MIB: i64 = 1 << 20;
 const GIB: i64 = 1 << 30;
 
-/// Units in forms, each with its size in the property's unit.
+// The units offered in forms, each with its multiplier relative to the base unit.
 const DAYS: &[(i64, Label)] = &[(1, Label("days"))];
 const TIMES: &[(i64, Label)] = &[
     (1, Label("seconds")),
@@ -55,13 +55,13 @@ const SPEEDS: &[(i64, Label)] = &[
 ];
 
 impl Measure {
-    /// Unit of the value of a property.
+    /// Infers the unit from a property's name.
     pub(crate) fn of(name: &str) -> Self {
         let found = NAMES.iter().find(|(end, _)| name.ends_with(end));
         found.map_or(Self::Count, |(_, measure)| *measure)
     }
 
-    /// Units that a form offers, the smallest first, each with its size.
+    /// Returns the units to offer and their multipliers, smallest first.
     pub(crate) fn units(self) -> &'static [(i64, Label)] {
         match self {
             Self::Count => &[],
@@ -74,14 +74,14 @@ impl Measure {
         }
     }
 
-    /// A value as a number of the largest possible unit, and the size of this unit.
+    /// Splits `value` into `(number, multiplier)`, using the largest unit that divides it evenly.
     pub(crate) fn split(self, value: i64) -> (i64, i64) {
         let mut sizes = self.units().iter().rev().map(|(size, _)| *size);
         let size = sizes.find(|size| value != 0 && value % size == 0).unwrap_or(1);
         (value / size, size)
     }
 
-    /// A value with its unit.
+    /// Formats `value` with its unit.
     pub(crate) fn text(self, value: i64) -> String {
         let count = u64::try_from(value).unwrap_or(0);
         match self {

@@ -1,5 +1,6 @@
-//! Single sign-on (OpenID Connect), for the console and for the page for users. The browser keeps the attempt in a
-//! cookie, so it may come back to any node.
+//! Single sign-on (SSO) with OpenID Connect, for the console and the account portal.
+//!
+//! The state of a login attempt lives in a browser cookie, so any node can handle the callback.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -24,41 +25,43 @@ use crate::{
     pages::login::safe_path,
 };
 
-/// Path that leads to a provider. It is a link, because the content security policy lets no form leave this site.
+/// Starts a login. Pages link here rather than submit a form, because the content security policy does not let forms
+/// leave this site.
 pub(crate) const PATH: &str = "/sign-on";
-/// Path to which providers send the browser back.
+/// Path of the redirect URI.
 pub(crate) const CALLBACK: &str = "/sign-on/callback";
 
-/// Time for the login at the provider, in seconds.
+/// How long the user has to log in at the identity provider.
 const ATTEMPT_SECS: u32 = 1800;
-/// Field of the query that marks the second request for the callback.
+/// Query parameter that marks the same-site retry of the callback.
 const REPEATED: &str = "repeated";
 
-/// The link to a provider.
+/// A "Log in with …" link for one identity provider.
 pub(crate) struct Link {
     pub(crate) label: String,
     pub(crate) url: String,
 }
 
-/// A listener at which people sign on.
+/// The site that a user is logging in to: the console or the account portal.
 pub(crate) struct Site<'a> {
     pub(crate) services: &'a Services,
     pub(crate) channel: Channel,
-    /// Origin of the console. `None` for users: their origin is the public address of their host.
+    /// The console's origin. `None` for the account portal, which uses the host's public URL.
     pub(crate) origin: Option<String>,
 }
 
-/// Somebody who has come back from a provider.
+/// The result of a successful callback.
 pub(crate) struct Arrival {
     pub(crate) person: SignedOn,
     pub(crate) client: IpAddr,
-    /// Name of the provider's source.
+    /// Name of the authentication backend.
     pub(crate) source: String,
-    /// Path of the page that the person wants.
+    /// The path to redirect to after login.
     pub(crate) next: String,
 }
 
-/// Opens an address from this site. Only then does the browser send its cookies, which are `SameSite=Strict`.
+/// Reloads the callback as a same-site navigation. Browsers withhold `SameSite=Strict` cookies on the cross-site
+/// redirect from the provider.
 #[derive(Template)]
 #[template(path = "signed_on.html")]
 struct ContinuePage {
@@ -67,7 +70,7 @@ struct ContinuePage {
     url: String,
 }
 
-/// Links for administrators, to the providers of one host or of all. Each leads on to the path `next`.
+/// Returns console login links for one host's providers, or for all providers. Each continues to `next` after login.
 pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str) -> Vec<Link> {
     let providers = services.sources.providers();
     let link = |provider: &ops::sources::ProviderName| {
@@ -91,7 +94,8 @@ pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str)
         .collect()
 }
 
-/// Links for the users of a host. They go to its public address: the provider knows no other one.
+/// Returns login links for a host's users. They point to the host's public URL, the only one registered with the
+/// provider.
 pub(crate) fn user_links(services: &Services, host: &str, next: &str) -> Vec<Link> {
     let origin = services.chat_page.origin(host);
     let links = console_links(services, Some(host), next).into_iter();
@@ -104,7 +108,8 @@ pub(crate) fn user_links(services: &Services, host: &str, next: &str) -> Vec<Lin
 }
 
 impl Site<'_> {
-    /// Sends the browser to the provider in `query`. An earlier login there counts for `max_age`.
+    /// Redirects to the provider named in `query`. An existing session there is accepted if it is no older than
+    /// `max_age`.
     pub(crate) async fn begin(&self, query: &Fields, max_age: Option<Duration>) -> Response {
         let attempt = self.attempt(query, cookies::new_secret());
         match self
@@ -128,25 +133,26 @@ impl Site<'_> {
         }
     }
 
-    /// Checks the request with which a browser has come back. The error is the response.
+    /// Validates the provider's callback. On failure, returns the response to send instead.
     pub(crate) async fn finish(&self, parts: &Parts) -> Result<Arrival, Response> {
-        let kept = Cookie::SignOn
-            .read(&parts.headers, self.channel)
-            .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-        let kept = kept
-            .map(|bytes| Fields::parse(&bytes))
-            .filter(|kept| !kept.raw("secret").is_empty());
+        let decoded = Cookie::SignOn
+        .read(&parts.headers, self.channel)
+        .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+        let state = decoded
+        .map(|bytes| Fields::parse(&bytes))
+        .filter(|state| !state.raw("secret").is_empty());
         let query = parts.uri.query().unwrap_or_default();
-        let Some((kept, &ConnectInfo(client))) = kept.zip(parts.extensions.get::<ConnectInfo<IpAddr>>()) else {
-            return Err(without_cookie(query));
+        let Some((state, &ConnectInfo(client))) = state.zip(parts.extensions.get::<ConnectInfo<IpAddr>>()) else {
+        return Err(without_cookie(query));
         };
-        let attempt = self.attempt(&kept, kept.raw("secret").to_owned());
+
+        let attempt = self.attempt(&state, state.raw("secret").to_owned());
         match logins::finish_sign_on(self.services, &attempt, query, client).await {
             Ok(person) => Ok(Arrival {
                 person,
                 client,
                 source: attempt.source,
-                next: safe_path(kept.raw("next")).to_owned(),
+                next: safe_path(state.raw("next")).to_owned(),
             }),
             Err(error) => Err(refusal(&attempt, &error)),
         }
@@ -167,11 +173,12 @@ impl Site<'_> {
     }
 }
 
+/// Retries the callback once as a same-site request, and fails if the cookie is still missing.
 fn without_cookie(query: &str) -> Response {
     if Fields::parse(query.as_bytes()).is_set(REPEATED) {
         return error_page::bare(
             StatusCode::BAD_REQUEST,
-            t("This login has expired, or has begun in another browser. Log in again."),
+            t("This login has expired or was started in another browser. Log in again."),
         );
     }
     rendered(&ContinuePage {
@@ -184,15 +191,15 @@ fn without_cookie(query: &str) -> Response {
 fn refusal(Attempt { host, source, .. }: &Attempt, error: &SourceError) -> Response {
     match error {
         SourceError::Entry(_) => {
-            tracing::info!(target: "sources", ?host, ?source, %error, "a single sign-on was refused");
+            tracing::info!(target: "sources", ?host, ?source, %error, "single sign-on rejected");
             error_page::bare(
                 StatusCode::FORBIDDEN,
                 &t1("Login failed: {0}.", translate_message(error)),
             )
         }
-        // Its text is for administrators. The log and the warnings of the console have it.
+        // The details are for administrators, who can find them in the log and in the console's warnings.
         SourceError::Failed(_) => {
-            tracing::warn!(target: "sources", ?host, ?source, %error, "a single sign-on has failed");
+            tracing::warn!(target: "sources", ?host, ?source, %error, "single sign-on failed");
             error_page::bare(
                 StatusCode::BAD_GATEWAY,
                 t(

@@ -1,4 +1,4 @@
-//! `/` at the address for web clients, and the page for unknown addresses there.
+//! The landing page and the 404 page on the public HTTP listeners.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ struct StartPage {
     has_account_page: bool,
 }
 
-/// Builds the router of these pages, for the listeners for web clients. It needs the files of [`invite_pages`] at the
-/// same address.
+/// Builds the landing page's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// assets on the same origin.
 ///
 /// [`invite_pages`]: crate::invite_pages
 pub fn start_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
@@ -50,7 +50,7 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
     response
 }
 
-/// Leads to the chat page. Where that is missing, a page says how to chat.
+/// Redirects to the web client or, if it is unavailable, explains how to connect with an app.
 async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
     let page = &self_service.services().chat_page;
     let (host, device) = (
@@ -68,5 +68,5 @@ async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -
 }
 
 async fn not_found() -> Response {
-    error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."))
+    error_page::bare(StatusCode::NOT_FOUND, t("Page not found."))
 }

@@ -1,4 +1,4 @@
-//! Files that are installed beside the program: the chat client and the manual.
+//! Serves files installed alongside the binary: the web client and the manual.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use axum::{
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
-/// Bytes that are read at a time.
+/// Read buffer size for streaming a file.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Types of the files, by the ends of their names. Other files are not sent.
+/// Content types by file extension. Files with any other extension are not served.
 const TYPES: [(&str, &str); 14] = [
     ("css", "text/css; charset=utf-8"),
     ("gif", "image/gif"),
@@ -31,12 +31,12 @@ const TYPES: [(&str, &str); 14] = [
     ("woff2", "font/woff2"),
 ];
 
-/// Sends the file at a path below the directory, with this `Cache-Control`. `None` if there is no such file.
+/// Serves `path` from within `directory`. Returns `None` if the file is missing or may not be served.
 pub(crate) async fn send(directory: &Path, path: &str, caching: &'static str) -> Option<Response> {
     send_as(&directory.join(path), type_of(path)?, caching).await
 }
 
-/// Like [`send`], for a file that an owner has named.
+/// Like [`send`], for a trusted path configured by an owner.
 pub(crate) async fn send_file(file: &Path, caching: &'static str) -> Option<Response> {
     send_as(file, type_of_end(file.extension()?.to_str()?)?, caching).await
 }
@@ -50,10 +50,13 @@ async fn send_as(file: &Path, kind: &'static str, caching: &'static str) -> Opti
     Some((headers, length, content).into_response())
 }
 
-/// Type of the file at a path below the directory. `None` if there cannot be one.
+/// Returns the content type for a relative path, or `None` if the path is unsafe or its extension is unknown.
 fn type_of(path: &str) -> Option<&'static str> {
-    let (_, end) = path.rsplit_once('.').filter(|_| is_inside(path))?;
-    type_of_end(end)
+    if !is_inside(path) {
+    return None;
+    }
+    let (_, extension) = path.rsplit_once('.')?;
+    type_of_end(extension)
 }
 
 fn type_of_end(end: &str) -> Option<&'static str> {
@@ -61,12 +64,12 @@ fn type_of_end(end: &str) -> Option<&'static str> {
     known.map(|(_, kind)| *kind)
 }
 
-/// Whether a path stays below the directory at which it begins.
+/// Returns whether `path` is relative and cannot escape its base directory.
 pub(crate) fn is_inside(path: &str) -> bool {
     path.split('/').all(is_name)
 }
 
-/// Whether a text can be a version, or a part of a path: it has plain signs, and does not lead to another directory.
+/// Returns whether `text` is safe as one path segment: ASCII alphanumerics and `-_.` only, with no leading dot.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_plain)

@@ -1,31 +1,31 @@
-//! Groups of properties for the settings pages, by what people want to do.
+//! Groups properties into task-oriented topics for the Properties pages.
 
 use crate::language::Label;
 
-/// A group of settings that share a form.
+/// A group of properties that are edited in one form.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Topic {
-    /// Last part of its page's path.
+    /// The last segment of the topic's URL path.
     pub(crate) slug: &'static str,
     pub(crate) title: Label,
-    /// Short description.
+    /// A one-line description.
     pub(crate) about: Label,
-    /// Prefixes of its properties' names. The longest matching prefix decides.
+    /// Property name prefixes. A property belongs to the topic with the longest matching prefix.
     prefixes: &'static [&'static str],
 }
 
-/// All topics. The last one has the properties that match no other topic.
+/// All topics, in display order. The last one is the catch-all.
 pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "registration",
         title: Label("New accounts"),
-        about: Label("Who can get an account here."),
+        about: Label("Who can register an account."),
         prefixes: &["registration.", "invitations.", "accounts.reject_lookalikes"],
     },
     Topic {
         slug: "login",
         title: Label("Passwords and login"),
-        about: Label("Password rules and login methods."),
+        about: Label("Password policy and authentication methods."),
         prefixes: &[
             "passwords.",
             "registration.password_change",
@@ -36,50 +36,50 @@ pub(crate) const TOPICS: &[Topic] = &[
     },
     Topic {
         slug: "guessing",
-        title: Label("Password guessing"),
-        about: Label("When logins are delayed, and addresses blocked."),
+        title: Label("Brute-force protection"),
+        about: Label("When failed logins are throttled and IP addresses are blocked."),
         prefixes: &["lockout.", "c2s.max_auth_attempts"],
     },
     Topic {
         slug: "about",
-        title: Label("Information for users"),
-        about: Label("Name, colour and logo, greetings, contact addresses, and news about outages."),
+        title: Label("Branding"),
+        about: Label("Name, color and logo, greetings, contact details, and outage notices."),
         prefixes: &["branding.", "greetings.", "contacts.", "outage_status.", "provider."],
     },
     Topic {
         slug: "privacy",
         title: Label("Privacy"),
-        about: Label("What strangers can find out."),
+        about: Label("What information strangers can see."),
         prefixes: &["vcard.audience", "search.", "trust.", "version."],
     },
     Topic {
         slug: "offline",
         title: Label("Offline messages and notifications"),
-        about: Label("Messages for users who are not online."),
+        about: Label("Offline storage and push notifications."),
         prefixes: &["offline.", "push."],
     },
     Topic {
         slug: "archive",
         title: Label("Message archive"),
-        about: Label("Which conversations are kept, and for how long."),
+        about: Label("Which conversations are archived, and their retention period."),
         prefixes: &["archive."],
     },
     Topic {
         slug: "rooms",
         title: Label("Chat rooms"),
-        about: Label("Who can create rooms, traffic limits, and how long messages are kept."),
+        about: Label("Room creation, rate limits and message retention."),
         prefixes: &["muc."],
     },
     Topic {
         slug: "domains",
-        title: Label("Other domains"),
-        about: Label("Whether users can chat with people at other domains, and how those servers are verified."),
+        title: Label("Federation"),
+        about: Label("Whether users can chat with users on remote servers, and how those servers are authenticated."),
         prefixes: &["s2s.", "components."],
     },
     Topic {
         slug: "files",
         title: Label("File sharing"),
-        about: Label("Who can upload files, how many, and where they are stored."),
+        about: Label("Upload permissions, quotas and storage."),
         prefixes: &["files.", "proxy65."],
     },
     Topic {
@@ -90,38 +90,38 @@ pub(crate) const TOPICS: &[Topic] = &[
     },
     Topic {
         slug: "publishing",
-        title: Label("Published data"),
-        about: Label("Data that accounts publish for their contacts or for everybody, such as pictures and keys."),
+        title: Label("PubSub"),
+        about: Label("Data that accounts publish to their contacts or to everyone, such as avatars and keys."),
         prefixes: &["pubsub."],
     },
     Topic {
         slug: "limits",
-        title: Label("Limits for accounts"),
-        about: Label("How much data one account can have."),
+        title: Label("Account limits"),
+        about: Label("How much data each account can store."),
         prefixes: &["roster.", "multicast.", "blocking.", "vcard.", "private."],
     },
     Topic {
         slug: "resources",
-        title: Label("Several devices"),
-        about: Label("Sessions of one account, and its list of devices."),
+        title: Label("Multiple devices"),
+        about: Label("Concurrent sessions and the device list for each account."),
         prefixes: &["sessions.max_per_account", "c2s.conflict_policy", "devices."],
     },
     Topic {
         slug: "encryption",
         title: Label("Encryption"),
-        about: Label("Which connections of clients are accepted."),
+        about: Label("TLS requirements for client connections."),
         prefixes: &["tls.", "c2s.tls_required"],
     },
     Topic {
         slug: "connections",
         title: Label("Connections and load"),
-        about: Label("Limits for connections, traffic and memory."),
+        about: Label("Connection, traffic and memory limits."),
         prefixes: &["connections.", "c2s.", "sessions.", "accounts.", "sasl.password_queue"],
     },
     Topic {
         slug: "resuming",
-        title: Label("Slow and lost connections"),
-        about: Label("How long the server waits for a client, and what it keeps meanwhile."),
+        title: Label("Timeouts and resumption"),
+        about: Label("How long the server waits for a slow or disconnected client, and what it queues in the meantime."),
         prefixes: &[
             "sm.",
             "csi.",
@@ -135,21 +135,21 @@ pub(crate) const TOPICS: &[Topic] = &[
     },
     Topic {
         slug: "proxies",
-        title: Label("Proxies and web addresses"),
-        about: Label("Proxies in front of this server, and how browsers reach it."),
+        title: Label("Reverse proxy and URLs"),
+        about: Label("Trusted reverse proxies, and how browsers reach this server."),
         prefixes: &["http.", "proxy_protocol."],
     },
     Topic {
         slug: "cluster",
         title: Label("Clustering"),
-        about: Label("How servers find each other and join, and their timeouts."),
+        about: Label("Node discovery, membership and timeouts."),
         prefixes: &["cluster."],
     },
     Topic {
         slug: "acme",
         title: Label("Automatic certificates (ACME)"),
         about: Label(
-            "The certificate authority, and which hosts get certificates. See the Certificates page for their \
+            "The CA, such as Let’s Encrypt, and which hosts get certificates. See the Certificates page for their \
              status.",
         ),
         prefixes: &["acme."],
@@ -157,25 +157,25 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "events",
         title: Label("Events"),
-        about: Label("How long events wait for webhooks and feeds."),
+        about: Label("Event retention for webhooks and feeds."),
         prefixes: &["events."],
     },
     Topic {
         slug: "mail",
-        title: Label("Mail"),
+        title: Label("Email"),
         about: Label("The mail server that sends warnings and password reset links."),
         prefixes: &["mail."],
     },
     Topic {
         slug: "backup",
         title: Label("Backups"),
-        about: Label("Schedule and place of the backups."),
+        about: Label("Backup schedule and destination."),
         prefixes: &["backup."],
     },
     Topic {
         slug: "administration",
         title: Label("Administration"),
-        about: Label("The console, and how long the audit log, settings history and message traces are kept."),
+        about: Label("The admin console, and retention of the audit log, property history and delivery traces."),
         prefixes: &[
             "console.",
             "openfire_api.",
@@ -189,24 +189,24 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "sources",
         title: Label("Authentication backends (raw JSON)"),
-        about: Label("To edit a source in a form, use the Sources of accounts page."),
+        about: Label("To edit a backend in a form, use the Authentication backends page."),
         prefixes: &["auth_backends.", "ldap."],
     },
     Topic {
         slug: "more",
-        title: Label("More"),
-        about: Label("Other settings."),
+        title: Label("Miscellaneous"),
+        about: Label("All other properties."),
         prefixes: &[""],
     },
 ];
 
 impl Topic {
-    /// The topic with this path.
+    /// Looks up a topic by its slug.
     pub(crate) fn find(slug: &str) -> Option<&'static Self> {
         TOPICS.iter().find(|topic| topic.slug == slug)
     }
 
-    /// The topic of a property.
+    /// Returns the topic that a property belongs to.
     pub(crate) fn of(name: &str) -> &'static Self {
         let fits = |topic: &Self| {
             let prefixes = topic.prefixes.iter().filter(|prefix| name.starts_with(**prefix));

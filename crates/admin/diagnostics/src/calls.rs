@@ -1,4 +1,4 @@
-//! Tries the STUN and TURN servers as a client does, from this machine and with fresh credentials.
+//! Probes the STUN and TURN servers from this machine as a client would, using fresh credentials.
 
 use std::{
     io::ErrorKind,
@@ -21,9 +21,9 @@ use crate::coturn::is_private;
 
 const SUBJECT: StaticText = StaticText("calls");
 
-/// Time for which the credentials are valid. Clocks may differ a little.
+/// Lifetime of the test credentials, long enough to tolerate some clock skew.
 const CREDENTIALS_LIFETIME: Duration = Duration::from_secs(600);
-/// Addresses to which no relay should send: one in each private network, and that of the metadata in clouds.
+/// Peers that a relay should deny: one in each private IPv4 range, plus the cloud metadata endpoint.
 const PRIVATE_PEERS: [Ipv4Addr; 4] = [
     Ipv4Addr::new(10, 255, 255, 253),
     Ipv4Addr::new(172, 31, 255, 253),
@@ -40,7 +40,7 @@ pub(super) async fn check(settings: &ExternalServiceSettings) -> Vec<Finding> {
     join_all(checks).await.concat()
 }
 
-/// Tries a server by IPv4 and by IPv6, as far as its name has such addresses.
+/// Probes a server over IPv4 and IPv6, whichever its hostname resolves to.
 async fn check_server(server: &ExternalService, credentials: Option<&Credentials>) -> Vec<Finding> {
     let targets = match targets(server).await {
         Ok(targets) => targets,
@@ -53,7 +53,7 @@ async fn check_server(server: &ExternalService, credentials: Option<&Credentials
     join_all(checks).await.concat()
 }
 
-/// Allocates a relay at any address of a TURN server, and frees it. Returns the address of the relay.
+/// Allocates and releases a relay on the first working IP address of a TURN server. Returns the relayed address.
 pub(super) async fn allocate(
     server: &ExternalService,
     credentials: Option<&Credentials>,
@@ -68,17 +68,18 @@ pub(super) async fn allocate(
     Err(failure.expect("there is at least one target"))
 }
 
-/// The server at its first IPv4 address and at its first IPv6 address: at least one of them.
+/// Resolves a server to its first IPv4 and first IPv6 address. The result is never empty.
 async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
     if matches!(server.kind, ServiceKind::Stuns | ServiceKind::Turns) {
         let message = text!("{server} was not tested, because this check does not support TLS");
         return Err(Finding::note(SUBJECT, message, text!("make a test call")));
     }
+
     let addresses = addresses_of(&server.host).await;
     if addresses.is_empty() {
         return Err(Finding::error(
             SUBJECT,
-            text!("{server} has no address (A, AAAA) that this machine can resolve"),
+            text!("{server} has no IP address (A, AAAA) that this machine can resolve"),
             text!("add a DNS record, or correct the server name in external_services.servers"),
         ));
     }
@@ -87,7 +88,7 @@ async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
     Ok(addresses.map(|address| Target { server, address }).collect())
 }
 
-/// A server at one of its addresses.
+/// A STUN or TURN server and one of its IP addresses.
 #[derive(Clone, Copy)]
 struct Target<'a> {
     server: &'a ExternalService,
@@ -100,15 +101,16 @@ impl Target<'_> {
         let mut client = Client::connect(SocketAddr::new(address, server.port), server.transport).await?;
         if !server.is_relay() {
             let seen = client.bind().await?.ip();
-            let message = text!("{server} answers at {address}, and sees this machine as {seen}");
+            let message = text!("{server} responds at {address} and sees this machine as {seen}");
             return Ok(vec![Finding::ok(SUBJECT, message)]);
         }
+
         let relayed = client.allocate(credentials).await?;
         let problems = self.problems(&mut client, relayed.ip()).await;
         client.release().await;
         let mut findings = problems?;
         if findings.is_empty() {
-            let message = text!("{server} accepts the credentials at {address}, and has allocated the relay {relayed}");
+            let message = text!("{server} accepted the credentials at {address} and allocated the relay {relayed}");
             findings.push(Finding::ok(SUBJECT, message));
         }
         Ok(findings)
@@ -122,40 +124,44 @@ impl Target<'_> {
         Ok(relayed)
     }
 
-    /// Finds out what is wrong with a relay that the server has allocated.
+    /// Checks an allocated relay for misconfiguration.
     async fn problems(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
         let Self { server, address } = self;
         let setup = text!("reconfigure the relay server: run hearth calls setup on its machine");
         let mut findings = Vec::new();
         if !client.has_logged_in() {
-            let message = text!("{server} relays for everybody, without credentials");
+            let message = text!("{server} is an open relay that requires no credentials");
             findings.push(Finding::error(SUBJECT, message, setup.clone()));
         }
+
         if is_private(relayed) {
-            let message = text!("{server} relays at the private address {relayed}, which other networks cannot reach");
+            let message = text!("{server} relays on the private IP address {relayed}, which other networks cannot reach");
             let advice = text!(
-                "give the relay its public address: run hearth calls setup with --public-address, or set \
+                "configure the relay's public IP address: run hearth calls setup with --public-address, or set \
                  external-ip in coturn"
             );
-            // A server with a private address may be meant for one network.
+            // A server that itself has a private IP address may be intended for internal use only.
             findings.push(match is_private(address) {
                 true => Finding::warning(SUBJECT, message, advice),
                 false => Finding::error(SUBJECT, message, advice),
             });
         }
+
         if !client.permit(relayed).await? {
             findings.push(Finding::error(
                 SUBJECT,
-                text!("{server} does not relay to its own address {relayed}, so calls fail if both sides need it"),
+                text!("{server} does not relay to its own IP address {relayed}, so calls fail when both parties need \
+                     the relay"),
                 text!(
                     "let the relay reach its own address: run hearth calls setup, or add coturn's local address \
                      to its allowed-peer-ip"
                 ),
             ));
         }
+
         for peer in PRIVATE_PEERS {
             if client.permit(peer.into()).await? {
-                let message = text!("{server} lets users send into private networks, for example to {peer}");
+                let message = text!("{server} lets users relay traffic into private networks, for example to {peer}");
                 findings.push(Finding::warning(SUBJECT, message, setup));
                 break;
             }
@@ -173,13 +179,13 @@ impl Target<'_> {
         match error {
             TurnError::Timeout => {
                 let message = text!(
-                    "{server} does not answer at {address} within {secs} s",
+                    "{server} did not respond at {address} within {secs} s",
                     secs = TIMEOUT.as_secs()
                 );
                 Finding::warning(SUBJECT, message, open_port)
             }
             TurnError::Io(error) => {
-                let message = text!("{server} does not answer at {address}: {error}");
+                let message = text!("{server} is unreachable at {address}: {error}");
                 match error.kind() {
                     ErrorKind::ConnectionRefused => Finding::error(SUBJECT, message, open_port),
                     _ => Finding::warning(SUBJECT, message, open_port),
@@ -187,7 +193,7 @@ impl Target<'_> {
             }
             TurnError::Refused(ErrorCode::UNAUTHORIZED, _) => Finding::error(
                 SUBJECT,
-                text!("{server} refuses the credentials: its secret does not match external_services.secret"),
+                text!("{server} rejected the credentials: its secret does not match external_services.secret"),
                 text!(
                     "run hearth calls setup on the relay's machine; if the secrets already match, check the \
                      clocks of both machines"
@@ -196,7 +202,7 @@ impl Target<'_> {
             TurnError::Refused(ErrorCode::ALLOCATION_QUOTA_REACHED | ErrorCode::INSUFFICIENT_CAPACITY, _) => {
                 Finding::error(
                     SUBJECT,
-                    text!("{server} has no free relay: {error}"),
+                    text!("{server} has no relay capacity left: {error}"),
                     text!(
                         "add relay ports (--relay-ports) or update a changed address by running hearth calls \
                          setup again"
@@ -205,7 +211,7 @@ impl Target<'_> {
             }
             TurnError::Refused(..) | TurnError::Invalid => Finding::error(
                 SUBJECT,
-                text!("{server} answers at {address} with an error: {error}"),
+                text!("{server} returned an error at {address}: {error}"),
                 text!("check that server's log, or correct its entry in external_services.servers"),
             ),
         }

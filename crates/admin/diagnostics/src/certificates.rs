@@ -38,7 +38,7 @@ pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCert
     }
 }
 
-/// Checks the certificate of a domain in the data directory.
+/// Checks the certificate stored for `domain` in the data directory.
 fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
     let Some(files) = origins.folder().installed(domain) else {
         return vec![self_signed(origins, domain)];
@@ -56,13 +56,13 @@ fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec
 fn self_signed(origins: &Origins, domain: &str) -> Finding {
     let folder = origins.folder.display();
     let message = if origins.folder.exists() {
-        // Without the folder, the servers of a cluster have one warning for it.
+        // Omit the path so that all cluster nodes report identical text, which merges into one warning.
         text!("the certificate for {domain} is self-signed")
     } else {
         text!("a self-signed certificate for {domain} will be created in {folder} when the server starts")
     };
     let advice =
-        text!("to avoid warnings in clients, turn on automatic certificates (ACME) or import a CA-signed certificate");
+        text!("to avoid warnings in clients, enable automatic certificates (ACME) or import a CA-signed certificate");
     Finding::warning(SUBJECT, message, advice)
 }
 
@@ -112,7 +112,7 @@ fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> F
 }
 
 fn name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {
-    // Certificates have host names in ASCII (IDNA).
+    // Certificates store DNS names in ASCII form (IDNA).
     let ascii = to_ascii(domain);
     if info.covers(&ascii) {
         return Finding::ok(SUBJECT, text!("{file} is valid for {domain}"));
@@ -131,7 +131,7 @@ fn to_ascii(domain: &str) -> String {
 
 fn day(time: SystemTime) -> String {
     jiff::Timestamp::try_from(time).map_or_else(
-        |_| "an impossible date".to_owned(),
+        |_| "an invalid date".to_owned(),
         |time| time.strftime("%Y-%m-%d").to_string(),
     )
 }

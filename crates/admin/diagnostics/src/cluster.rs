@@ -1,4 +1,4 @@
-//! Checks whether this server can join its cluster.
+//! Checks whether this node can join its cluster.
 
 use cluster::link::{LinkSettings, free_port};
 use i18n::{StaticText, text};
@@ -8,7 +8,8 @@ use super::Finding;
 
 const SUBJECT: StaticText = StaticText("cluster");
 
-/// Reports the running server's cluster status, or checks that a cluster port is free. `None` if clustering is off.
+/// Reports a running node's cluster status, or otherwise checks that a cluster port is free. Returns `None` if
+/// clustering is disabled.
 pub(super) fn check(links: &LinkSettings, is_enabled: bool, running: Option<&Cluster>) -> Option<Finding> {
     match running {
         _ if !is_enabled => None,
@@ -23,18 +24,18 @@ fn member_status(status: &Cluster) -> Finding {
             return Finding::ok(
                 SUBJECT,
                 text!(
-                    "this server is a member of the cluster; members: {count}",
+                    "this node is a cluster member; members: {count}",
                     count = status.members
                 ),
             );
         }
-        (Some(state), Some(why)) => text!("clustering is on, but this server is {state}: {why}"),
-        (Some(state), None) => text!("clustering is on, but this server is {state}"),
-        (None, Some(why)) => text!("clustering is on, but this server is not running: {why}"),
-        (None, None) => text!("clustering is on, but this server is not running"),
+        (Some(state), Some(why)) => text!("clustering is enabled, but this node is {state}: {why}"),
+        (Some(state), None) => text!("clustering is enabled, but this node is {state}"),
+        (None, Some(why)) => text!("clustering is enabled, but this node is not running: {why}"),
+        (None, None) => text!("clustering is enabled, but this node is not running"),
     };
     let advice =
-        text!("check the state of the cluster's servers (`hearth cluster nodes`) and the running server's log");
+        text!("check the state of the cluster nodes (`hearth cluster nodes`) and this node's log");
     Finding::error(SUBJECT, message, advice)
 }
 

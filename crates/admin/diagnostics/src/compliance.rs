@@ -1,8 +1,9 @@
-//! Names the tests of the Conversations compliance tester (compliance.conversations.im) that the settings would fail.
+//! Predicts which tests the current configuration would fail on the Conversations compliance tester
+//! (compliance.conversations.im).
 //!
-//! Its list is that of July 2021. A test that counts for the score gives a warning, an informational one a note. No
-//! setting can fail the others: roster versioning, and XEP-0115, 0160, 0163, 0191, 0198, 0280, 0352, 0357, 0384, 0398
-//! and 0411.
+//! The test list dates from July 2021. Failing a scored test produces a warning, and failing an informational test
+//! produces a note. Tests that pass in any configuration are omitted: roster versioning, and XEP-0115, 0160, 0163,
+//! 0191, 0198, 0280, 0352, 0357, 0384, 0398 and 0411.
 
 use std::net::SocketAddr;
 
@@ -15,10 +16,10 @@ use super::{Finding, Listeners, dns::is_private, reach::srv_target};
 
 const SUBJECT: StaticText = StaticText("XEP support");
 
-/// Size and type of the file for which the tester asks for an upload slot.
+/// File size and media type in the tester's upload slot request.
 const UPLOAD: (u64, &str) = (1234, "image/png");
 
-/// A test of the tester: its name, and the cure if it fails.
+/// A test's name and, if it would fail, the suggested fix.
 type Test = (&'static str, Option<Text>);
 
 /// The settings that the tests depend on.
@@ -46,7 +47,7 @@ impl Settings {
 }
 
 pub(super) async fn check(listeners: &Listeners, settings: &Settings, domains: &[String]) -> Vec<Finding> {
-    // The tester cannot reach private names. They count only as long as there are no others.
+    // The tester cannot reach private domains, so check them only if there is no public one.
     let has_public = domains.iter().any(|domain| !is_private(domain));
     let mut hosts = Vec::new();
     for domain in domains.iter().filter(|domain| !(has_public && is_private(domain))) {
@@ -56,17 +57,19 @@ pub(super) async fn check(listeners: &Listeners, settings: &Settings, domains: &
     evaluate(listeners, settings, &hosts)
 }
 
-/// `hosts` has each domain, and whether it has an SRV record for direct TLS.
+/// Evaluates every test. `hosts` pairs each domain with whether it has an SRV record for direct TLS.
 fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) -> Vec<Finding> {
-    let (mut counted, mut informational) = (counted(listeners, settings), informational(listeners, settings));
+    let mut scored = counted(listeners, settings);
+    let mut informational = informational(listeners, settings);
     for (domain, has_record) in hosts {
-        counted.push(("XEP-0368 (direct TLS)", direct_tls(listeners, domain, *has_record)));
+        scored.push(("XEP-0368 (direct TLS)", direct_tls(listeners, domain, *has_record)));
         informational.push(("XEP-0156 (host-meta)", host_meta(listeners, settings, domain)));
     }
+
     let no_login =
         login(settings).map(|cure| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), cure));
     let mut findings: Vec<_> = no_login.into_iter().collect();
-    findings.extend(counted.into_iter().filter_map(|(test, cure)| {
+    findings.extend(scored.into_iter().filter_map(|(test, cure)| {
         let message = text!("the compliance test for {test} would fail");
         Some(Finding::warning(SUBJECT, message, cure?))
     }));
@@ -87,8 +90,8 @@ fn counted(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
     let setup = text!("set up calls with hearth calls setup");
     let proxy = text!(
-        "turn on the file transfer proxy: set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the \
-             configuration file, and open that port"
+        "enable the file transfer proxy: set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the \
+         configuration file and open that port"
     );
     let archive = turn_on("archive.enabled", settings.features.archive.is_enabled);
     let room_archive = turn_on("muc.default_archived", settings.muc.defaults.is_archived);
@@ -124,10 +127,10 @@ fn informational(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
 }
 
 fn turn_on(property: &str, is_on: bool) -> Option<Text> {
-    (!is_on).then(|| text!("turn on the setting {property}"))
+    (!is_on).then(|| text!("enable the property {property}"))
 }
 
-/// The tester knows no newer mechanism than SCRAM-SHA-1.
+/// Checks that the tester can log in. It supports no mechanism newer than SCRAM-SHA-1.
 fn login(settings: &Settings) -> Option<Text> {
     let has_mechanism = settings.auth.scram_sha_1 || settings.auth.plain;
     let network = text!("allow logins from the tester's network, or from all networks (c2s.allowed)");
@@ -135,11 +138,11 @@ fn login(settings: &Settings) -> Option<Text> {
 }
 
 fn rooms(settings: &Settings) -> Option<Text> {
-    let cure = text!("turn on chat rooms by resetting muc.subdomain to its default");
+    let cure = text!("enable chat rooms by resetting muc.subdomain to its default");
     settings.muc.subdomain.is_empty().then_some(cure)
 }
 
-/// Two tests create a room.
+/// Checks that the tester can create a room, which two of its tests require.
 fn new_room(settings: &Settings) -> Option<Text> {
     let cure = text!(
         "let the tester create rooms: reset muc.creation to its default, or add the tester's account to \
@@ -156,7 +159,7 @@ fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     cure.or_else(|| web_listener(listeners, settings))
 }
 
-/// With a public address, a proxy may be in front of a local listener.
+/// Checks that HTTPS is reachable. If a public URL is set, a reverse proxy may front a loopback listener.
 fn web_listener(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let is_reachable = !settings.http.public_url.is_empty() || public_ports(&listeners.http_tls).next().is_some();
     (!is_reachable).then(|| {
@@ -167,7 +170,7 @@ fn web_listener(listeners: &Listeners, settings: &Settings) -> Option<Text> {
 fn direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<Text> {
     match listeners.c2s_tls.first().map(SocketAddr::port) {
         None => Some(text!(
-            "turn on direct TLS: set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
+            "enable direct TLS: set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
         )),
         Some(_) if has_record => None,
         Some(port) => Some(text!(
@@ -177,7 +180,8 @@ fn direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Option<T
     }
 }
 
-/// The tester reads host-meta at the default ports of the domain itself, and tries BOSH without an origin.
+/// Checks host-meta discovery. The tester fetches host-meta from the domain's default ports, then tries BOSH without an
+/// `Origin` header.
 fn host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option<Text> {
     let public_url = settings.http.public_url.trim_end_matches(":443");
     let is_served = match public_url.strip_prefix("https://") {
@@ -186,7 +190,8 @@ fn host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option
     };
     if !is_served {
         return Some(text!(
-            "add port 443 to http.tls_listen, or let the web server of {domain} forward /.well-known/host-meta"
+            "add port 443 to http.tls_listen, or configure the web server for {domain} to forward \
+             /.well-known/host-meta"
         ));
     }
     (!settings.http.origins.is_empty())
@@ -205,7 +210,7 @@ mod tests {
 
     type Change = fn(&mut Listeners, &mut Settings);
 
-    /// The findings that are not fine, for a change of settings that pass all tests.
+    /// Applies `change` to a fully compliant configuration and returns the resulting warnings and notes.
     fn missed(change: Change, has_record: bool) -> Vec<String> {
         let mut listeners = Listeners {
             c2s_tls: vec![([127, 0, 0, 1], 5223).into()],
@@ -225,7 +230,7 @@ mod tests {
         let findings = evaluate(&listeners, &settings, &[("example.org", has_record)]);
         let missed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
         missed
-            .map(|finding| format!("{}: {}", finding.message, finding.advice.expect("each has a cure")))
+            .map(|finding| format!("{}: {}", finding.message, finding.advice.expect("every failure has advice")))
             .collect()
     }
 

@@ -1,4 +1,4 @@
-//! Checks whether the database can be reached, and whether this version can use its tables.
+//! Checks that the database is reachable and that its schema is compatible with this version.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the TCP connection to the database.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Findings about the database, and what other checks need from it.
+/// Database findings, plus the stored data that other checks need.
 pub(super) struct Found {
-    /// Domains of the hosts in the database, or those that the first start will add.
+    /// The virtual hosts in the database, or those that will be created on first start.
     pub(super) domains: Vec<String>,
-    /// Clustering is enabled.
     pub(super) is_clustered: bool,
+    /// Certificates obtained through ACME.
     pub(super) ordered: OrderedCertificates,
-    /// `None` if the database has no tables of this version, or cannot be read.
+    /// Property values, or `None` if the database is unreadable or its schema is out of date.
     pub(super) settings: Option<Values>,
     pub(super) findings: Vec<Finding>,
 }
@@ -35,7 +35,7 @@ pub(super) struct Found {
 pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
     let options = &deployment.database.options;
     let shown = deployment.database.redacted_url.clone();
-    // Result for a database that cannot be read.
+    // Builds a single-finding report for when the database contents are unavailable.
     let only = |finding| Found {
         domains: deployment.domains.clone(),
         is_clustered: is_clustering_pinned_on(deployment),
@@ -43,33 +43,36 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
         settings: None,
         findings: vec![finding],
     };
+
     if let Some(path) = &deployment.database.missing_file {
         return only(will_be_created(SUBJECT, path));
     }
     if let Some(why) = unreachable(options).await {
         let advice = text!(
-            "check that the address is correct, and that the database is running and accepts connections \
-                 from other machines"
+            "check that the hostname and port are correct, and that the database is running and accepts remote \
+             connections"
         );
         return only(Finding::error(SUBJECT, why, advice));
     }
+
     match tokio::time::timeout(TIMEOUT, open(deployment)).await {
         Ok(Ok(Tables::ReadOnly(error))) => only(Finding::error(
             SUBJECT,
-            text!("{shown} answers, but cannot be written to: {error}"),
+            text!("{shown} is reachable but not writable: {error}"),
             text!(
-                "connect to the primary database, not a standby, as a user who can change its tables \
+                "connect to the primary database, not a standby, as a user with permission to modify its tables \
                  (database.url)"
             ),
         )),
         Ok(Ok(Tables::Older(Inspection { found: 0, .. }))) => {
-            let message = text!("{shown} answers; the first start will create its tables");
+            let message = text!("{shown} is reachable; its tables will be created on first start");
             only(Finding::ok(SUBJECT, message))
         }
         Ok(Ok(Tables::Older(Inspection { found, known, .. }))) => only(Finding::warning(
             SUBJECT,
             text!(
-                "{shown} answers; its tables have version {found}, the next start will upgrade them to version {known}"
+                "{shown} is reachable; its schema will be upgraded from version {found} to {known} on the next \
+                 start"
             ),
             text!("back up the database before starting the server, so that you can roll back"),
         )),
@@ -86,7 +89,7 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
         )),
         Ok(Err(error)) => {
             let advice = if is_running {
-                text!("see the log of the running server")
+                text!("see the running server's log")
             } else {
                 text!("check that the database is running and that database.url is correct")
             };
@@ -94,20 +97,21 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
         }
         Err(_) => only(Finding::error(
             SUBJECT,
-            text!("{shown} has not answered for {secs} s", secs = TIMEOUT.as_secs()),
-            text!("check the address, and firewalls between this machine and the database"),
+            text!("{shown} did not respond within {secs} s", secs = TIMEOUT.as_secs()),
+            text!("check the hostname and port, and any firewalls between this machine and the database"),
         )),
     }
 }
 
-/// Explains an error from opening the database. It may be that nothing answers at the database's address.
+/// Adds a diagnosis to a failed attempt to open the database. After a transient error, probes whether the database is
+/// reachable at all.
 ///
 /// # Errors
-/// The error of `result`, in words for the operator.
+/// Returns the error in `result`, reworded for the operator.
 pub async fn opened<T>(options: &Options, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),
-        Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("the database cannot be opened")),
+        Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("failed to open the database")),
         Err(error) => error,
     };
     let unreachable = if error.is_transient() {
@@ -116,11 +120,11 @@ pub async fn opened<T>(options: &Options, result: Result<T, StorageError>) -> an
         None
     };
     let why = unreachable.unwrap_or_else(|| error.text());
-    Err(anyhow::anyhow!("the database cannot be opened: {why}"))
+    Err(anyhow::anyhow!("failed to open the database: {why}"))
 }
 
-/// Waits until the database server accepts connections, for `database.wait_secs` at most. Opening it reports any error
-/// that remains.
+/// Waits up to `database.wait_secs` for the database to accept connections. Any remaining error surfaces when the
+/// caller opens it.
 pub async fn wait_for_database(database: &Database) {
     const RETRY_DELAY: Duration = Duration::from_secs(1);
     if database.options.addresses().is_empty() || database.wait.is_zero() {
@@ -139,7 +143,7 @@ pub async fn wait_for_database(database: &Database) {
     let _ = tokio::time::timeout(database.wait, waiting).await;
 }
 
-/// Reason if the database cannot be used now, but may be later.
+/// Returns the reason if the database is temporarily unavailable.
 async fn unavailable(options: &Options) -> Option<String> {
     if let Some(why) = unreachable(options).await {
         return Some(why.to_string());
@@ -148,15 +152,19 @@ async fn unavailable(options: &Options) -> Option<String> {
     error.is_transient().then(|| error.to_string())
 }
 
-/// Reason if nothing accepts TCP connections at any address of the database.
+/// Returns the connection error if none of the database's socket addresses accepts a TCP connection.
 async fn unreachable(options: &Options) -> Option<Text> {
     let addresses = options.addresses();
+    if addresses.is_empty() {
+        return None;
+    }
+
     let connecting = addresses.iter().map(|address| Box::pin(TcpStream::connect(address)));
-    let any = futures_util::future::select_ok(Some(connecting).filter(|_| !addresses.is_empty())?);
+    let any = futures_util::future::select_ok(connecting);
     let why = match tokio::time::timeout(CONNECT_TIMEOUT, any).await {
         Ok(Ok(_)) => return None,
         Ok(Err(error)) => Text::untranslated(error),
-        Err(_) => text!("no answer for {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
+        Err(_) => text!("timed out after {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
     };
     Some(text!("no response from {place}: {why}", place = addresses.join(", ")))
 }
@@ -169,7 +177,7 @@ fn current(deployment: &Deployment, shown: &str, contents: Contents) -> Found {
         secret_findings,
         settings,
     } = contents;
-    let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} answers; accounts: {accounts}"))];
+    let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} is reachable; accounts: {accounts}"))];
     findings.extend(hosts_differ(deployment, &hosts));
     findings.extend(secret_findings);
     findings.extend(
@@ -200,19 +208,20 @@ fn is_clustering_pinned_on(deployment: &Deployment) -> bool {
         .is_some_and(|pin| pin.value == Value::Bool(true))
 }
 
-/// State of the database's tables.
+/// Result of inspecting the database schema.
 enum Tables {
-    /// The database does not allow writing; with its error message.
+    /// The database rejected a write with this error message.
     ReadOnly(String),
-    /// The next start would upgrade them; a check must not.
+    /// The schema needs a migration, which is left to the next start. A check must never apply it.
     Older(Inspection),
     Current(Contents),
 }
 
-/// Contents of up-to-date tables.
+/// Data read from a database whose schema is up to date.
 struct Contents {
     hosts: Vec<String>,
     accounts: u64,
+    /// Certificates obtained through ACME.
     ordered: OrderedCertificates,
     /// Findings about encrypted secrets.
     secret_findings: Vec<Finding>,
@@ -228,6 +237,7 @@ async fn open(deployment: &Deployment) -> Result<Tables, StorageError> {
     if inspection.found < inspection.known {
         return Ok(Tables::Older(inspection));
     }
+
     let storage = Storage::open(options).await?;
     let hosts = storage.hosts().list().await?;
     let mut accounts = 0;
@@ -248,14 +258,14 @@ async fn open(deployment: &Deployment) -> Result<Tables, StorageError> {
     }))
 }
 
-/// The current settings. `None` if the database fails now: other findings report that.
+/// Loads the current property values. Returns `None` on database errors, which other findings report.
 async fn settings(deployment: &Deployment, storage: &Storage) -> Option<Values> {
     let sealing = deployment.key.sealing(storage);
     let properties = deployment.properties(storage, &sealing);
     properties.values().await.ok()
 }
 
-/// Warns if certificates are ordered, but this server does not listen for the authority's challenges.
+/// Warns if ACME is enabled but this node does not listen for the CA's challenges.
 fn challenges_unanswered(deployment: &Deployment, settings: &Values) -> Option<Finding> {
     if !deployment.listeners.acme.is_empty() || !settings.read::<AcmeSettings>().is_enabled {
         return None;
@@ -263,39 +273,40 @@ fn challenges_unanswered(deployment: &Deployment, settings: &Values) -> Option<F
     Some(Finding::warning(
         StaticText("certificate"),
         text!(
-            "automatic certificates are on, but this server cannot answer the CA's challenges because acme.listen is \
-             empty"
+            "automatic certificates are enabled, but this node cannot respond to ACME challenges because \
+             acme.listen is empty"
         ),
-        text!("set acme.listen = [\"0.0.0.0:80\"] here, or on another server that shares the database"),
+        text!("set acme.listen = [\"0.0.0.0:80\"] here, or on another node that shares the database"),
     ))
 }
 
-/// Checks whether this server has the key for secrets, and whether it decrypts them.
+/// Checks that this node has the encryption key and that the key decrypts the stored secrets.
 async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Finding> {
     const SUBJECT: StaticText = StaticText("secrets");
     let key = &deployment.key;
     let sealing = key.sealing(storage);
     let advice = text!(
-        "until this is fixed, the defaults apply, and administrators with a second factor can log in only with a \
-         recovery code"
+        "until this is fixed, the defaults apply, and administrators who use two-factor authentication can log in \
+         only with a recovery code"
     );
     if let Err(SealError::Key(why)) = sealing.check_key().await {
         // Database errors are reported by other checks.
         let values = sealing.encrypted_values().await.unwrap_or_default();
         if values.is_empty() {
             let advice = text!(
-                "a cluster member fetches the key automatically; if the key is lost, move any other key file away on \
-                 every server, and Hearth creates a new key"
+                "cluster members fetch the encryption key automatically; if the key is lost, move any other key \
+                 file aside on every node, and Hearth will create a new key"
             );
             return vec![Finding::warning(SUBJECT, why, advice)];
         }
         let advice = text!(
-            "a cluster member fetches the key automatically; if the key is lost, remove the encrypted values and run \
-             this check again: {values}",
+            "cluster members fetch the encryption key automatically; if the key is lost, remove these encrypted \
+             values and run the check again: {values}",
             values = values.join(", ")
         );
         return vec![Finding::error(SUBJECT, why, advice)];
     }
+
     let properties = deployment.properties(storage, &sealing);
     let held = properties.effective_values().await.unwrap_or_default();
     let problems = held
@@ -306,7 +317,7 @@ async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Find
         .collect();
     if findings.is_empty() && key.load().is_ok_and(|key| key.is_some()) {
         let message = text!(
-            "the key in {file} decrypts all secrets; keep a copy of it",
+            "the encryption key in {file} decrypts all secrets; keep a backup of it",
             file = key.location()
         );
         findings.push(Finding::ok(SUBJECT, message));
@@ -333,8 +344,8 @@ fn hosts_differ(deployment: &Deployment, hosts: &[String]) -> Option<Finding> {
         StaticText("hosts"),
         message,
         text!(
-            "add the missing hosts yourself (`hearth host add`); hosts in the configuration are only added at \
-             the first start"
+            "add the missing hosts with `hearth host add`; hosts in the configuration file are created only on \
+             first start"
         ),
     ))
 }

@@ -1,4 +1,4 @@
-//! The input of the checks. The binary builds it from the configuration.
+//! Input to the checks, which the binary builds from the configuration.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -12,17 +12,17 @@ use cluster::{
 use ops::properties::{Pins, Properties};
 use storage::Storage;
 
-/// How one server is deployed.
+/// The parts of a node's configuration that the checks inspect.
 pub struct Deployment {
-    /// Name of the server.
+    /// Name of the node being checked.
     pub node_name: String,
-    /// Hosts that the first start creates.
+    /// Virtual hosts to create on first start.
     pub domains: Vec<String>,
     /// Whether `domains` was configured, rather than left at its default.
     pub has_explicit_domains: bool,
     /// Configured listen addresses.
     pub listeners: Listeners,
-    /// The database.
+    /// Database connection settings.
     pub database: Database,
     /// Ports and interfaces for cluster links.
     pub links: LinkSettings,
@@ -30,9 +30,9 @@ pub struct Deployment {
     pub certificates: Origins,
     /// Location of the encryption key.
     pub key: KeyFile,
-    /// All system properties.
+    /// Definitions of all properties.
     pub catalogue: Arc<Catalogue>,
-    /// Properties that the configuration pins.
+    /// Properties pinned in the configuration file.
     pub pins: Pins,
 }
 

@@ -1,4 +1,4 @@
-//! Checks whether clients and other servers can find this server by DNS: SRV records (RFC 6120 §3.2, XEP-0368).
+//! Checks the SRV records that clients and remote servers use to locate this server (RFC 6120 §3.2, XEP-0368).
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -15,7 +15,7 @@ use super::{Finding, Level, Listeners};
 
 const SUBJECT: StaticText = StaticText("DNS");
 
-/// Timeout for all queries about one host.
+/// Total timeout for one domain's lookups.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Top-level domains that do not exist in public DNS (RFC 6761, RFC 6762).
@@ -28,7 +28,7 @@ struct Service<'a> {
     default_port: Option<u16>,
 }
 
-/// Services with STARTTLS and with direct TLS, for the same peers.
+/// The STARTTLS and direct TLS services for either c2s or s2s.
 type Services<'a> = [Service<'a>; 2];
 
 pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
@@ -64,14 +64,14 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
             findings.push(Finding::warning(
                 SUBJECT,
                 message,
-                text!("clients in other networks need a public domain"),
+                text!("clients on other networks need a public domain"),
             ));
             continue;
         }
         match tokio::time::timeout(TIMEOUT, records(domain, &services)).await {
             Ok(found) => findings.extend(found),
             Err(_) => {
-                let message = text!("{domain}: no answer for {secs} s", secs = TIMEOUT.as_secs());
+                let message = text!("{domain}: no response within {secs} s", secs = TIMEOUT.as_secs());
                 findings.push(Finding::warning(
                     SUBJECT,
                     message,
@@ -83,7 +83,7 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
     findings
 }
 
-/// The addresses, if other machines can reach one of them. Other servers need no record otherwise.
+/// Returns `addresses`, or an empty slice if all are loopback and remote servers therefore need no SRV record.
 fn public(addresses: &[SocketAddr]) -> &[SocketAddr] {
     match addresses.iter().all(|address| address.ip().is_loopback()) {
         true => &[],
@@ -104,7 +104,7 @@ async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
             let advice = text!("check /etc/resolv.conf");
             return vec![Finding::warning(
                 SUBJECT,
-                text!("DNS does not work on this machine: {error}"),
+                text!("DNS resolution is unavailable on this machine: {error}"),
                 advice,
             )];
         }
@@ -122,15 +122,16 @@ async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
 }
 
 impl Service<'_> {
-    /// Checks the SRV record. `is_found`: the same peers find the server by another service.
+    /// Checks this service's SRV record. `has_fallback` is true if the server is already discoverable through the other
+    /// service in the pair.
     async fn check(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
-        // The final dot disables the system's search list.
+        // The trailing dot disables the system's search list.
         let name = format!("{}.{domain}.", self.name);
         let lookup = match resolver.lookup(name.as_str(), RecordType::SRV).await {
             Ok(lookup) => lookup,
             Err(error) if error.is_no_records_found() => return self.missing(resolver, domain, is_found).await,
             Err(error) => {
-                let message = text!("{name} cannot be looked up: {error}");
+                let message = text!("failed to look up {name}: {error}");
                 let advice = text!("check this machine's name servers (/etc/resolv.conf)");
                 return Finding::warning(SUBJECT, message, advice);
             }
@@ -158,7 +159,7 @@ impl Service<'_> {
         Finding::warning(SUBJECT, message, advice)
     }
 
-    /// Finding for a missing SRV record. Without one, the domain's own address is used, if it has one.
+    /// Reports on a missing SRV record, in which case connections fall back to the domain's A or AAAA record.
     async fn missing(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
         let (service, port) = (self.name, self.ports[0].port());
         let advice = text!("add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.");
@@ -172,15 +173,15 @@ impl Service<'_> {
         if has_address && self.ports.iter().any(|address| address.port() == default_port) {
             return Finding::ok(
                 SUBJECT,
-                text!("{domain} has no {service} record, so its address is used instead"),
+                text!("{domain} has no {service} record, so its IP address is used instead"),
             );
         }
-        let message = text!("{domain} has neither a {service} record nor an address with port {default_port}");
+        let message = text!("{domain} has no {service} record, and no fallback IP address with a listener on port {default_port}");
         Finding::warning(SUBJECT, message, advice)
     }
 
-    /// Finding for a missing record of direct TLS. It is optional (XEP-0368): whoever finds the server otherwise uses
-    /// STARTTLS.
+    /// Reports on a missing direct TLS record. The record is optional (XEP-0368) as long as the STARTTLS service is
+    /// discoverable.
     fn missing_direct_tls(&self, domain: &str, advice: Text, is_found: bool) -> Finding {
         let service = self.name;
         if is_found {

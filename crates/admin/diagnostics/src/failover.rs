@@ -1,4 +1,4 @@
-//! Checks whether the other hosts of the database could take over.
+//! Checks that the standby databases are ready for failover.
 
 use i18n::{StaticText, text};
 use storage::{FailoverRisk, Options, Storage};
@@ -14,10 +14,10 @@ pub(super) async fn check(options: &Options) -> Vec<Finding> {
     match Storage::inspect_standbys(options).await {
         Ok(risks) if risks.is_empty() => vec![Finding::ok(
             SUBJECT,
-            text!("all database hosts accept connections from this server"),
+            text!("all database hosts accept connections from this node"),
         )],
         Ok(risks) => risks.iter().map(finding).collect(),
-        // The check of the database reports that.
+        // The database check already reports this error.
         Err(_) => Vec::new(),
     }
 }
@@ -25,15 +25,15 @@ pub(super) async fn check(options: &Options) -> Vec<Finding> {
 pub(super) fn finding(risk: &FailoverRisk) -> Finding {
     let (message, advice) = match risk {
         FailoverRisk::Unusable { host, reason } => (
-            text!("the database host {host} cannot take over: {reason}"),
-            text!("start that database host and allow this server to connect, or correct database.url"),
+            text!("cannot fail over to database host {host}: {reason}"),
+            text!("start that database host and allow this node to connect, or correct database.url"),
         ),
         FailoverRisk::FormerPrimary(host) => (
             text!("the former primary {host} is accepting writes again"),
             text!("stop the former primary and make it a standby of the new one"),
         ),
         FailoverRisk::Asynchronous => (
-            text!("the database does not wait for its standby, so a failover can lose acknowledged messages"),
+            text!("database replication is asynchronous, so a failover can lose acknowledged messages"),
             text!(
                 "make replication synchronous: set synchronous_standby_names on the primary, and leave \
                  synchronous_commit on"

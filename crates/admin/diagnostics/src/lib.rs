@@ -1,14 +1,14 @@
-//! Checks of configuration, database, certificates, ports, DNS, calls, compliance and limits. Each finding says how to fix
-//! its problem.
+//! Health checks for the configuration, database, certificates, ports, DNS, calls, compliance and resource limits.
+//! Every reported problem comes with advice on fixing it.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | `hearth check`, and findings | here |
-//! | the checks that a running server repeats, for its warnings | `monitor`; those of other nodes: `members` |
-//! | the steps of the self-test | `self_test/` |
-//! | the input of the checks | `deployment` |
-//! | the configuration file for the TURN relay | `coturn/` |
-//! | one check | the module with its name |
+//! The crate root defines findings and implements `hearth check`. Most modules implement one check, with these
+//! exceptions:
+//!
+//! - `deployment`: the input to the checks.
+//! - `monitor`: periodic checks that raise warnings on a running node.
+//! - `members`: collects warnings from peers.
+//! - `self_test`: the end-to-end self-test.
+//! - `coturn`: generates the TURN server configuration.
 
 mod calls;
 mod certificates;
@@ -52,13 +52,13 @@ pub use sources::source_finding;
 /// Result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Severity.
+    /// How serious the finding is.
     pub level: Level,
-    /// The part that was checked.
+    /// The area that was checked, such as "database".
     pub subject: StaticText,
-    /// What was found.
+    /// Description of the observed state.
     pub message: Text,
-    /// Advice to fix it.
+    /// Suggested fix, or `None` if the check passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<Text>,
 }
@@ -67,35 +67,35 @@ pub struct Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// All is well.
+    /// The check passed.
     Ok,
-    /// Nothing is wrong, but something could be better.
+    /// Not a problem, but could be improved.
     Note,
-    /// Something works badly, or will stop working.
+    /// Degraded, or going to fail later.
     Warning,
-    /// Something does not work.
+    /// Currently broken.
     Error,
 }
 
-/// The server that runs on the data directory.
+/// The node that is currently running on the data directory.
 pub struct RunningServer {
-    /// Its process ID.
+    /// OS process ID.
     pub pid: u32,
-    /// All addresses that it listens on.
+    /// Socket addresses that the node listens on.
     pub listeners: Vec<SocketAddr>,
 }
 
-/// What `hearth check` has learned from the running server.
+/// Status that `hearth check` has fetched from the running node.
 pub struct ServerStatus {
-    /// Its process and listeners.
+    /// The node's process and listeners.
     pub server: RunningServer,
-    /// Its view of the cluster.
+    /// The node's view of the cluster.
     pub cluster: Cluster,
     /// One [`source_finding`] for each external authentication backend.
     pub sources: Vec<Finding>,
 }
 
-/// Runs all checks except that of the [data directory](data_dir).
+/// Runs all checks except the [data directory](data_dir) check.
 pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<Finding> {
     let listeners = &deployment.listeners;
     let found = database::check(deployment, status.is_some()).await;
@@ -142,19 +142,19 @@ pub async fn domain(deployment: &Deployment, running: &RunningServer, domain: &s
     findings
 }
 
-/// Regular check of a running server's certificates.
+/// Runs the periodic certificate check for a running node.
 pub fn certificates(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
     certificates::check(origins, domains, ordered)
 }
 
-/// Regular check of the DNS records for a running server. Private names are left out, because nobody expects them in
-/// public DNS.
+/// Runs the periodic DNS check for a running node. Private names are skipped, since they are not expected in public
+/// DNS.
 pub async fn names(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
     let public = domains.iter().filter(|domain| !dns::is_private(domain));
     dns::check(listeners, &public.cloned().collect::<Vec<_>>()).await
 }
 
-/// Finding for a certificate order with problems.
+/// Reports a problem with an ACME order.
 pub(crate) fn certificate_order(message: Text, is_bad: bool) -> Finding {
     const SUBJECT: StaticText = StaticText("certificate");
     let advice = text!("check the status of automatic certificates (ACME)");
@@ -165,10 +165,10 @@ pub(crate) fn certificate_order(message: Text, is_bad: bool) -> Finding {
     }
 }
 
-/// Finding for a failed backup.
+/// Reports that the last backup failed.
 pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
     let advice = if failure.is_retried {
-        text!("free some space, or change the place of backups or backup.keep; the server tries again every hour")
+        text!("free up space, change the backup destination, or lower backup.keep; the server retries every hour")
     } else {
         text!("fix the cause, then run `hearth backup now`")
     };
@@ -179,28 +179,28 @@ pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
     )
 }
 
-/// Finding for a server with people on it that makes no backups.
+/// Reports that a server with users has automatic backups disabled.
 pub(crate) fn no_backups() -> Finding {
     Finding::warning(
         StaticText("backup"),
-        text!("automatic backups are off"),
-        text!("turn on daily backups, or dismiss this warning if another program makes backups"),
+        text!("automatic backups are disabled"),
+        text!("enable daily backups, or dismiss this warning if you use another backup tool"),
     )
 }
 
-/// Finding for several servers that use one database without being a cluster.
+/// Reports that several nodes share a database without clustering.
 pub(crate) fn separate_servers() -> Finding {
     Finding::warning(
         StaticText("cluster"),
         text!(
-            "other servers use this database, too, but clustering is off: users on different servers do not see each \
-             other online, and get messages only at their next login"
+            "other nodes share this database, but clustering is disabled: users on different nodes do not see each \
+             other online and receive messages only at their next login"
         ),
-        text!("turn on clustering, or stop the other servers"),
+        text!("enable clustering, or stop the other nodes"),
     )
 }
 
-/// Finding for a failover of the database that has lost commits.
+/// Reports that a database failover lost committed transactions.
 pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
     Finding::error(
         StaticText("database"),
@@ -213,33 +213,33 @@ pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
     )
 }
 
-/// Finding for addresses that cannot log in.
+/// Reports that some IP addresses are locked out.
 pub(crate) fn blocked_addresses() -> Finding {
     Finding::warning(
         StaticText("logins"),
-        text!("some addresses are blocked after failed logins to many accounts"),
+        text!("some IP addresses are blocked after failed logins to many accounts"),
         text!(
-            "review the blocked logins; if an address belongs to an office, add it to the networks that are \
-             never blocked (lockout.exempt)"
+            "review the blocked logins; if an IP address belongs to an office, exempt it from lockouts \
+             (lockout.exempt)"
         ),
     )
 }
 
-/// Finding for an address that floods this server with login attempts.
+/// Reports an IP address that is flooding this node with login attempts.
 pub(crate) fn login_flood(address: IpAddr) -> Finding {
     Finding::warning(
         StaticText("logins"),
         text!("{address} is flooding this server with login attempts and is being throttled"),
-        text!("look for a client with an outdated password, or block the address (connections.blocked)"),
+        text!("look for a client with an outdated password, or block the IP address (connections.blocked)"),
     )
 }
 
-/// Finding for an address whose connections were refused.
+/// Reports an IP address that has reached its connection limit.
 pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
     Finding::warning(
         StaticText("connections"),
-        text!("connections from {address} were refused because it reached the per-address limit"),
-        text!("if many people share this address, exempt it from the limit (connections.unlimited) or raise the limit"),
+        text!("connections from {address} were rejected because it reached the per-IP limit"),
+        text!("if many users share this IP address, exempt it (connections.unlimited) or raise the limit"),
     )
 }
 
@@ -248,12 +248,12 @@ pub async fn database(deployment: &Deployment) -> Vec<Finding> {
     database::check(deployment, false).await.findings
 }
 
-/// The settings in the database, with their secrets; `None` if it cannot be read.
+/// Loads the stored properties, including secrets. Returns `None` if the database cannot be read.
 pub async fn stored_settings(deployment: &Deployment) -> Option<Values> {
     database::check(deployment, false).await.settings
 }
 
-/// Checks the data directory. `holder` names the process that has locked it.
+/// Checks the data directory. `holder` describes the process that holds its lock, if any.
 pub fn data_dir(path: &Path, holder: Option<&str>, running: Option<&RunningServer>) -> Finding {
     const SUBJECT: StaticText = StaticText("data directory");
     let shown = path.display();
@@ -267,7 +267,7 @@ pub fn data_dir(path: &Path, holder: Option<&str>, running: Option<&RunningServe
         let advice = text!("wait for that process to finish starting or stopping; if it hangs, kill it");
         return Finding::error(
             SUBJECT,
-            text!("{shown} is in use by {holder}, which does not answer"),
+            text!("{shown} is in use by {holder}, which is not responding"),
             advice,
         );
     }
@@ -277,17 +277,17 @@ pub fn data_dir(path: &Path, holder: Option<&str>, running: Option<&RunningServe
     match test_write(path) {
         Ok(()) => Finding::ok(SUBJECT, Text::untranslated(shown)),
         Err(error) => {
-            let advice = text!("make the user that runs the server the owner of this directory");
-            Finding::error(SUBJECT, text!("{shown} cannot be written to: {error}"), advice)
+            let advice = text!("change the directory's owner to the user that runs the server");
+            Finding::error(SUBJECT, text!("{shown} is not writable: {error}"), advice)
         }
     }
 }
 
-/// Finding for a missing file or directory that the first start creates.
+/// Checks that a missing file or directory can be created on first start.
 fn will_be_created(subject: StaticText, path: &Path) -> Finding {
     let shown = path.display();
     match test_write(path) {
-        Ok(()) => Finding::ok(subject, text!("{shown} will be created at the first start")),
+        Ok(()) => Finding::ok(subject, text!("{shown} will be created on first start")),
         Err(error) => Finding::error(
             subject,
             text!("{shown} cannot be created: {error}"),
@@ -296,7 +296,7 @@ fn will_be_created(subject: StaticText, path: &Path) -> Finding {
     }
 }
 
-/// Tests whether this user can create files in a directory. If it is missing, tests the nearest one above it.
+/// Tests whether the current user can create files in `directory`, or in its nearest existing ancestor.
 fn test_write(directory: &Path) -> io::Result<()> {
     let absolute = std::path::absolute(directory)?;
     let existing = absolute.ancestors().find(|path| path.exists()).unwrap_or(&absolute);
@@ -306,7 +306,7 @@ fn test_write(directory: &Path) -> io::Result<()> {
 }
 
 impl Finding {
-    /// A check that passed.
+    /// Creates a finding for a check that passed.
     pub fn ok(subject: StaticText, message: Text) -> Self {
         Self {
             level: Level::Ok,
@@ -332,7 +332,7 @@ impl Finding {
         }
     }
 
-    /// A problem that must be fixed.
+    /// Creates a finding for a problem that must be fixed.
     pub fn error(subject: StaticText, message: Text, advice: Text) -> Self {
         Self {
             level: Level::Error,
@@ -362,7 +362,7 @@ impl From<Finding> for ops::server::Finding {
 mod tests {
     use super::*;
 
-    /// `connections.trusted` would end the limits on guesses and registrations, too.
+    /// Recommending `connections.trusted` would also lift the limits on password guessing and registration.
     #[test]
     fn the_advice_for_a_shared_address_lifts_only_the_limit_that_it_has_hit() {
         for (finding, property) in [

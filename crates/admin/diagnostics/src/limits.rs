@@ -1,4 +1,4 @@
-//! Checks the limit of open files, which limits the number of connections.
+//! Checks the open file limit (`RLIMIT_NOFILE`), which caps the number of connections.
 
 use i18n::{StaticText, text};
 use nix::sys::resource::{Resource, getrlimit};

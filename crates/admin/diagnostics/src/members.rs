@@ -1,5 +1,6 @@
-//! Problems that the health checks of the other members have found. Each member asks all others at intervals, so that
-//! no page and no request for the metrics waits for a member that is slow.
+//! Collects health problems from peers.
+//!
+//! Each node polls its peers in the background, so console pages and metrics scrapes never block on a slow peer.
 
 use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
@@ -11,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::monitor::HealthMonitor;
 
-/// Interval of the requests, and timeout for their answers.
+/// Polling interval, which also serves as the request timeout.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns the problems of the node.
+/// Requests a node's current health problems.
 #[derive(Serialize, Deserialize)]
 struct AskProblems {
-    /// Whether the node also starts its checks again.
+    /// Whether the node should also rerun its checks.
     checks_again: bool,
 }
 
@@ -25,7 +26,7 @@ base::rpc::requests! {
     "hearth.problems": AskProblems => Vec<Problem>;
 }
 
-/// Sent between nodes: append, never reorder.
+/// A warning or error on one node. This is a wire format: append fields, never reorder them.
 #[derive(Clone, Serialize, Deserialize)]
 struct Problem {
     server: String,
@@ -35,7 +36,7 @@ struct Problem {
     advice: Option<Text>,
 }
 
-/// Answers the requests of other members.
+/// Registers the RPC handler that reports this node's problems to its peers.
 pub fn register(handlers: &Handlers, health: HealthMonitor) {
     handlers.register(move |_, AskProblems { checks_again }| {
         if checks_again {
@@ -49,7 +50,7 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
     });
 }
 
-/// Gives the problems of the other members to the monitor. Never returns.
+/// Polls peers for their problems and passes them to `health`. Never returns.
 pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
     let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
     loop {
@@ -60,9 +61,9 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
         let answers = cluster.call(Targets::Others, &request, Some(POLL_INTERVAL)).await;
         let problems = answers.into_iter().filter_map(|(node, answer)| match answer {
             Ok(problems) => Some((node, problems)),
-            // A member that is slow has not lost its problems.
+            // Keep a slow peer's last known problems.
             Err(RpcError::Timeout) => known.remove_entry(&node),
-            // It has left, or its version does not know the request.
+            // The peer has left, or runs a version that does not support this request.
             Err(_) => None,
         });
         known = problems.collect();

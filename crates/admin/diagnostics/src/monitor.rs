@@ -1,5 +1,7 @@
-//! Regular checks of DNS and certificates. The console shows their warnings, those of certificate orders, backups and
-//! limits, and those of the other members of the cluster.
+//! Background health monitoring for the admin console.
+//!
+//! The monitor checks DNS and certificates periodically, and combines the results with warnings about ACME orders,
+//! backups and limits, and with the problems that peers report.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,31 +24,31 @@ use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
 
 use crate::{Finding, Listeners};
 
-/// Interval of the checks: DNS and certificates change rarely, and each check queries other people's name servers.
+/// Interval between full checks. DNS and certificates rarely change, and each check queries third-party name servers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1800);
-/// Interval of the check for changed hosts and certificates, which are in memory.
+/// Interval for polling the in-memory host list and certificates for changes.
 const CHANGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval of the check for changes in the database.
+/// Interval for polling the database for changes.
 const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of accounts on a server that is only tried out, and needs no backups.
+/// A server with at most this many accounts counts as a trial installation and gets no warning about missing backups.
 const TRIAL_ACCOUNTS_MAX: u32 = 5;
-/// Interval of the check for addresses that have reached a limit.
+/// Interval for polling limits, flooding senders, authentication backends and integrations.
 const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Duration of the warning about refused connections.
+/// How long to show the warning after a connection is rejected.
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
 
-/// Days for which the warning about lost commits is shown.
+/// How long to show the warning about lost commits.
 const LOSS_SHOWN_DAYS: u32 = 7;
 
-/// Latest warnings. Clones share them.
+/// Shared handle to the latest health check results.
 #[derive(Clone)]
 pub struct HealthMonitor {
-    /// Name of this server.
+    /// Name of the local node.
     pub server: Arc<str>,
     results: Arc<Mutex<Results>>,
-    /// Notified when an administrator asks for new checks.
+    /// Notified when an administrator requests a recheck.
     requested: Arc<Notify>,
-    /// The same, for the checks of the other members.
+    /// Notified when peers should rerun their checks as well.
     pub(crate) requested_elsewhere: Arc<Notify>,
 }
 
@@ -59,32 +61,33 @@ struct Results {
     clock: Option<Finding>,
     key: Option<Finding>,
     backup_failure: Option<BackupFailure>,
-    /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
+    /// Warnings about flooding senders. Every node derives the full list from cluster-wide counters.
     senders: Vec<ops::server::Finding>,
-    /// Sources of accounts that do not answer this server.
+    /// Authentication backends that this node cannot reach.
     absent_sources: Vec<Finding>,
-    /// Sources that were not fully taken over. Each member has all of them, from the database.
+    /// Backends whose last sync was incomplete. Every node reads the full list from the database.
     incomplete_sources: Vec<Finding>,
-    /// Webhooks and feeds that are late, and hooks that fail. Each member has all of them, from the database.
+    /// Lagging webhooks and feeds, and failing hooks. Every node reads the full list from the database.
     integrations: Vec<Finding>,
-    /// The last self-test, from the database. `None` while the regular test is off.
+    /// The last stored self-test result, or `None` while the scheduled test is disabled.
     self_test: Option<SelfTest>,
-    /// Problems of the other members, each with the name of its server.
+    /// Problems reported by peers, paired with the node name.
     others: Vec<(String, ops::server::Finding)>,
+    /// Certificates obtained through ACME.
     ordered: OrderedCertificates,
 }
 
-/// State in the database that can cause warnings.
+/// Handles to the persistent state that the monitor checks.
 pub struct StoredState {
-    /// The database.
+    /// Queried for account counts, running nodes and failover risks.
     pub storage: Storage,
-    /// Certificate orders.
+    /// Queried for failing certificate orders.
     pub acme: Acme,
-    /// The schedule of backups.
+    /// Determines whether scheduled backups are enabled.
     pub backup_settings: Arc<ArcSwap<BackupSettings>>,
 }
 
-/// Hosts, certificates and the result of the last backup at the time of a check.
+/// Snapshot of a check's inputs (hosts, certificates and the last backup result), used to detect changes.
 struct Checked {
     domains: Arc<Vec<String>>,
     origins: Arc<Origins>,
@@ -93,7 +96,7 @@ struct Checked {
 }
 
 impl HealthMonitor {
-    /// Creates the monitor of the server with this name.
+    /// Creates a monitor for the named node, with no results yet.
     pub fn new(server: &str) -> Self {
         Self {
             server: server.into(),
@@ -103,7 +106,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the latest warnings of the whole cluster.
+    /// Returns the latest warnings for the whole cluster.
     pub fn warnings(&self) -> HealthWarnings {
         let mut findings = self.own_findings();
         let results = self.results.lock();
@@ -127,7 +130,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the latest results of this server, good and bad, each with the node that it concerns.
+    /// Returns this node's latest findings, including passed checks, each paired with the node it concerns.
     pub(crate) fn own_findings(&self) -> Vec<(String, ops::server::Finding)> {
         let results = self.results.lock();
         let backup = results
@@ -147,7 +150,7 @@ impl HealthMonitor {
             .collect()
     }
 
-    /// Raises or clears the warning about this server's encryption key.
+    /// Raises or clears the warning about this node's encryption key.
     pub fn set_key_status(&self, status: &KeyStatus) {
         self.results.lock().key = match status {
             KeyStatus::Ready | KeyStatus::Awaited => None,
@@ -155,38 +158,38 @@ impl HealthMonitor {
                 KEY_TOPIC,
                 why.clone(),
                 text!(
-                    "the server is not ready until it has stored the key: enable clustering so that it can fetch the \
-                     key, or provide the key yourself; if the key is lost, run `hearth check`"
+                    "the node is not ready until it has stored the encryption key: enable clustering so that it \
+                     can fetch the key, or provide the key yourself; if the key is lost, run `hearth check`"
                 ),
             )),
         };
     }
 
-    /// Replaces the problems of the other members.
     pub(crate) fn set_others(&self, others: Vec<(String, ops::server::Finding)>) {
         self.results.lock().others = others;
     }
 
-    /// Describes the certificates that this server presents.
+    /// Describes the certificates that this node presents.
     pub fn describe(&self, certificates: &Certificates) -> Vec<Certificate> {
         let (pairs, results) = (certificates.pairs(), self.results.lock());
         pairs.iter().map(|pair| results.ordered.describe(pair.info())).collect()
     }
 
-    /// Starts the checks of all members again.
+    /// Reruns the checks on every node.
     pub fn check_again(&self) {
         self.check_here();
         self.requested_elsewhere.notify_one();
     }
 
-    /// Starts the checks of this server again, once the present ones have ended.
+    /// Reruns this node's checks as soon as any run in progress has finished.
     pub(crate) fn check_here(&self) {
         self.results.lock().is_checking = true;
         self.requested.notify_one();
     }
 
-    /// Looks for addresses that have reached a limit. Never returns. Strangers cause these findings, so a change does not
-    /// start the other checks.
+    /// Watches for IP addresses that have hit a limit. Never returns.
+    ///
+    /// Unauthenticated clients can cause these findings, so a change here does not trigger the other checks.
     pub async fn watch_limits(self, authenticator: Authenticator, limiter: Arc<ConnectionLimiter>) {
         loop {
             let blocked = authenticator
@@ -230,7 +233,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Looks for senders that flood. Never returns.
+    /// Watches for flooding senders. Never returns.
     pub async fn watch_senders(self, services: Arc<Services>) {
         loop {
             // Database errors are reported by other checks.
@@ -241,7 +244,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Looks for sources of accounts that are away or incomplete. Never returns.
+    /// Watches for authentication backends that are unreachable or only partially synced. Never returns.
     pub async fn watch_sources(self, services: Arc<Services>) {
         loop {
             let warnings = services.sources.warnings().await.into_iter();
@@ -253,7 +256,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Looks for webhooks and feeds that are late, and for hooks that fail. Never returns.
+    /// Watches for lagging webhooks and feeds, and for failing hooks. Never returns.
     pub async fn watch_integrations(self, services: Arc<Services>) {
         loop {
             // Database errors are reported by other checks.
@@ -272,26 +275,28 @@ impl HealthMonitor {
         }
     }
 
-    /// Reads the results of the self-test, whichever server has run it. Never returns.
+    /// Polls for the latest self-test result, regardless of which node ran the test. Never returns.
     pub async fn watch_self_test(self, services: Arc<Services>, settings: Arc<ArcSwap<SelfTestSettings>>) {
         loop {
             // Database errors are reported by other checks.
             if let Ok(test) = services.last_self_test().await {
-                self.results.lock().self_test = Some(test).filter(|_| settings.load().interval_secs > 0);
+                let is_scheduled = settings.load().interval_secs > 0;
+                self.results.lock().self_test = is_scheduled.then_some(test);
             }
             tokio::time::sleep(DATABASE_POLL_INTERVAL).await;
         }
     }
 
-    /// Time of the last self-test, and whether it has failed. `None` if there was none, or the regular test is off.
+    /// Returns when the last self-test ran and whether it failed, or `None` if none has run or the scheduled test is
+    /// disabled.
     pub fn last_self_test(&self) -> Option<(Timestamp, bool)> {
         let results = self.results.lock();
         let test = results.self_test.as_ref()?;
         Some((test.tested_at?, test.has_serious_failure()))
     }
 
-    /// Runs the checks regularly, on request, and when hosts, certificates, their orders or the state of backups
-    /// have changed. Never returns.
+    /// Runs the checks periodically, on request, and whenever hosts, certificates, ACME orders or the backup status
+    /// change. Never returns.
     pub async fn run(
         self,
         listeners: Listeners,
@@ -311,7 +316,8 @@ impl HealthMonitor {
             let mut findings = crate::certificates(&checked.origins, &checked.domains, &ordered);
             findings.extend(known.iter().cloned());
             self.results.lock().backup_failure.clone_from(&checked.backup_failure);
-            // DNS takes seconds. Until it has answered, its previous results are shown.
+
+            // DNS lookups can take seconds, so keep showing the previous DNS results until they finish.
             self.publish(&findings, &names, true);
             names = crate::names(&listeners, &checked.domains).await;
             self.publish(&findings, &names, false);
@@ -367,11 +373,11 @@ impl Checked {
         }
     }
 
-    /// Whether nothing has changed since.
+    /// Returns whether the inputs are unchanged since this snapshot was taken.
     fn is_current(&self, certificates: &CertificateManager, backup: &LastBackup) -> bool {
         let now = Self::now(certificates, backup);
         let is_same_certificate = |(before, now): (&Arc<CertificateAndKey>, &Arc<CertificateAndKey>)| {
-            // Files that were read again may have the same contents.
+            // Reloading unchanged files yields a new `Arc` with the same chain.
             Arc::ptr_eq(before, now) || before.chain() == now.chain()
         };
         self.domains == now.domains
@@ -383,7 +389,8 @@ impl Checked {
 }
 
 impl StoredState {
-    /// Findings for certificate orders, missing backups, servers without a cluster, and failovers.
+    /// Checks for failing ACME orders, missing backups, unclustered nodes that share the database, and failover
+    /// problems.
     async fn findings(&self) -> Vec<Finding> {
         let mut findings = certificate_orders(&self.acme).await;
         let makes_backups = self.backup_settings.load().every_days > 0;
@@ -402,7 +409,7 @@ impl StoredState {
         findings
     }
 
-    /// Whether several running servers use the database, and each works alone.
+    /// Returns whether more than one standalone node is running against this database.
     async fn has_separate_servers(&self) -> Result<bool, StorageError> {
         let servers = self.storage.cluster().servers().await?;
         let is_alone =
@@ -410,12 +417,12 @@ impl StoredState {
         Ok(servers.iter().filter(is_alone).count() > 1)
     }
 
-    /// Whether there are more accounts than on a server that is only tried out.
+    /// Returns whether the server has too many accounts to be a trial installation.
     async fn is_in_use(&self) -> Result<bool, StorageError> {
         let (accounts, limit) = (self.storage.accounts(), TRIAL_ACCOUNTS_MAX + 1);
         let mut count = 0;
         for host in self.storage.hosts().list().await? {
-            // Reads only a few rows, unlike a count.
+            // Unlike a count, a bounded listing reads only a few rows.
             count += accounts.list(host.id, &AccountFilter::default(), limit).await?.len();
             if count >= limit as usize {
                 return Ok(true);
@@ -425,7 +432,7 @@ impl StoredState {
     }
 }
 
-/// Findings for certificate orders with problems.
+/// Returns one finding per host whose ACME order is failing.
 async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
     // Database errors are reported by other checks.
     let troubles = acme.failing_hosts().await.unwrap_or_default();

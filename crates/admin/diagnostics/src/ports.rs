@@ -1,4 +1,4 @@
-//! Checks whether the configured ports are free, or already in use by this server.
+//! Checks that each configured port is either free or already bound by this node.
 
 use std::{
     io::ErrorKind,
@@ -47,11 +47,11 @@ fn port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Find
         Ok(_) => Finding::ok(SUBJECT, text!("{address} ({key}) is free")),
         Err(error) => {
             let advice = match error.kind() {
-                ErrorKind::AddrInUse => text!("stop the program that is using this port, or change {key}"),
+                ErrorKind::AddrInUse => text!("stop the process that is using this port, or change {key}"),
                 ErrorKind::PermissionDenied => {
                     text!("give the server the CAP_NET_BIND_SERVICE capability, which ports below 1024 require")
                 }
-                ErrorKind::AddrNotAvailable => text!("change {key} to an address that belongs to this machine"),
+                ErrorKind::AddrNotAvailable => text!("change {key} to an IP address that belongs to this machine"),
                 _ => text!("change {key}"),
             };
             Finding::error(SUBJECT, text!("cannot listen on {address} ({key}): {error}"), advice)

@@ -1,4 +1,4 @@
-//! Checks whether a domain leads to this server, by connecting to its addresses from this machine.
+//! Checks that each domain is reachable by resolving it and connecting from this machine.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -16,11 +16,10 @@ use super::{Finding, Listeners, dns::is_private};
 
 const SUBJECT: StaticText = StaticText("network");
 
-/// Timeout for the DNS query, and for each connection.
+/// Timeout for each DNS query and connection attempt.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of addresses tried for each domain.
+/// Maximum number of IP addresses to try per domain.
 const ADDRESSES_MAX: usize = 4;
-/// Name of the SRV record for clients.
 const CLIENTS: &str = "_xmpp-client._tcp";
 
 pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
@@ -37,7 +36,7 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
             SUBJECT,
             text!("clients on other machines cannot connect: c2s.listen has only loopback addresses"),
             text!(
-                "listen on all addresses: set c2s.listen = [\"0.0.0.0:{port}\", \"[::]:{port}\"] in the \
+                "listen on all interfaces: set c2s.listen = [\"0.0.0.0:{port}\", \"[::]:{port}\"] in the \
                  configuration file"
             ),
         ));
@@ -53,7 +52,7 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     let (domain, port) = announced.unwrap_or_else(|| (domain.to_owned(), port));
     let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
     let Ok(Ok(found)) = found else {
-        let message = text!("{domain} has no address (A, AAAA) that this machine can resolve");
+        let message = text!("{domain} has no A or AAAA record that this machine can resolve");
         let advice = text!("add an A or AAAA record, or an SRV record that points to this server");
         return vec![Finding::warning(SUBJECT, message, advice)];
     };
@@ -63,11 +62,11 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
         findings.push(match timeout(TIMEOUT, TcpStream::connect(place)).await {
             Ok(Ok(_)) => Finding::ok(
                 SUBJECT,
-                text!("{domain} resolves to {address}, and port {port} answers there"),
+                text!("{domain} resolves to {address}, which accepts connections on port {port}"),
             ),
             _ => Finding::warning(
                 SUBJECT,
-                text!("{domain} resolves to {address}, but port {port} does not answer connections from this machine"),
+                text!("{domain} resolves to {address}, but port {port} does not accept connections from this machine"),
                 text!(
                     "open the port in the firewall, or forward it; some routers block such connections from inside \
                      their own network"
@@ -78,14 +77,14 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     findings
 }
 
-/// Name at which clients reach the first of these domains that is public.
+/// Returns the hostname that clients connect to for the first public domain in `domains`.
 pub async fn public_name(domains: &[String]) -> Option<String> {
     let domain = domains.iter().find(|domain| !is_private(domain))?;
     let announced = srv_target(CLIENTS, domain).await;
     Some(announced.map_or_else(|| domain.clone(), |(name, _)| name))
 }
 
-/// IPv4 and IPv6 addresses of a name, as the system resolves it; none if that fails.
+/// Resolves `name` to its IPv4 and IPv6 addresses with the system resolver. Returns an empty list on failure.
 pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
     let found = tokio::net::lookup_host((name, 0)).await.into_iter().flatten();
     let mut addresses: Vec<_> = found.map(|address| address.ip()).collect();
@@ -94,12 +93,13 @@ pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
     addresses
 }
 
-/// Name and port that clients try first if the domain has SRV records. The domain itself may then be another machine.
+/// Returns the hostname and port that clients try first if `domain` has SRV records. In that case the domain itself may
+/// resolve to a different machine.
 pub(super) async fn srv_target(service: &str, domain: &str) -> Option<(String, u16)> {
     srv_targets(service, domain).await?.into_iter().next()
 }
 
-/// Names and ports in the SRV records of a domain, by their priority. `None` if DNS gives no records.
+/// Returns the domain's SRV targets in priority order, or `None` if the lookup yields no records.
 pub(super) async fn srv_targets(service: &str, domain: &str) -> Option<Vec<(String, u16)>> {
     let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build).ok()?;
     let lookup = resolver.lookup(format!("{service}.{domain}."), RecordType::SRV);

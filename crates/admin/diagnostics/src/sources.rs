@@ -1,4 +1,4 @@
-//! Checks the sources of accounts of the running server.
+//! Checks the running server's authentication backends.
 
 use i18n::{StaticText, Text, text};
 
@@ -6,17 +6,17 @@ use super::{Finding, Level};
 
 const SUBJECT: StaticText = StaticText("source of accounts");
 
-/// The finding for an authentication backend that has just been tested.
+/// Converts the result of a backend test into a finding.
 pub fn source_finding(host: &str, name: &str, problem: Option<Text>) -> Finding {
     match problem {
-        Some(why) => warning(text!("the source {name} of {host} does not work: {why}"), true),
-        None => Finding::ok(SUBJECT, text!("the source {name} of {host} answers")),
+        Some(why) => warning(text!("authentication backend {name} on {host} failed: {why}"), true),
+        None => Finding::ok(SUBJECT, text!("authentication backend {name} on {host} is responding")),
     }
 }
 
-/// The finding for a source that is away, or was not fully taken over.
+/// Builds an error for an unreachable backend, or a warning for an incomplete sync.
 pub(crate) fn warning(message: Text, is_away: bool) -> Finding {
-    let advice = text!("test the source on the Sources of accounts page, or with hearth auth-backend test");
+    let advice = text!("test the backend on the Authentication backends page, or with hearth auth-backend test");
     Finding {
         level: if is_away { Level::Error } else { Level::Warning },
         ..Finding::error(SUBJECT, message, advice)

@@ -1,4 +1,5 @@
-//! A small client for STUN (RFC 8489) and TURN (RFC 8656): enough to get a relay, ask what it allows, and free it.
+//! A minimal STUN (RFC 8489) and TURN (RFC 8656) client that can allocate a relay, probe its permissions and release
+//! it.
 
 use std::{
     io,
@@ -24,18 +25,18 @@ use turn_types::{
     },
 };
 
-/// Timeout for the connection, and for each request.
+/// Timeout for connecting and for each request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(8);
-/// Time after which a request by UDP is sent again.
+/// Retransmission interval for UDP requests.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const HEADER_BYTES: usize = 20;
-/// Maximum size of a response by UDP.
+/// Maximum size of a UDP response.
 const DATAGRAM_BYTES_MAX: usize = 2048;
 
-/// A connection with a server.
+/// A connection to a STUN or TURN server.
 pub(super) struct Client {
     socket: Socket,
-    /// Set once the server has asked for credentials.
+    /// Set once the server has challenged the client for credentials.
     login: Option<Login>,
 }
 
@@ -44,12 +45,12 @@ enum Socket {
     Tcp(TcpStream),
 }
 
+/// State of the long-term credential mechanism.
 struct Login {
     key: LongTermKeyCredentials,
     nonce: Nonce,
 }
 
-/// Reason why a request has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TurnError {
     #[error(transparent)]
@@ -83,7 +84,7 @@ impl Client {
         Ok(Self { socket, login: None })
     }
 
-    /// Asks for the address at which the server sees this client (RFC 8489 §3).
+    /// Sends a Binding request and returns this client's server-reflexive address (RFC 8489 §3).
     pub(super) async fn bind(&mut self) -> Result<SocketAddr, TurnError> {
         let id = TransactionId::generate();
         let response = self.request(BINDING, id, None).await?;
@@ -91,7 +92,8 @@ impl Client {
         Ok(response.attribute::<XorMappedAddress>().map_err(invalid)?.addr(id))
     }
 
-    /// Gets a relay, and returns its address (RFC 8656 §7.1). Sends the credentials only if the server asks for them.
+    /// Creates an allocation and returns its relayed address (RFC 8656 §7.1). Credentials are sent only if the server
+    /// asks for them.
     pub(super) async fn allocate(&mut self, credentials: Option<&Credentials>) -> Result<SocketAddr, TurnError> {
         let udp = RequestedTransport::new(RequestedTransport::UDP);
         let mut response = self.request(ALLOCATE, TransactionId::generate(), Some(&udp)).await?;
@@ -106,13 +108,13 @@ impl Client {
         Ok(relayed.addr(response.transaction_id()))
     }
 
-    /// Whether the server has asked for credentials.
+    /// Returns whether the server asked for credentials.
     pub(super) fn has_logged_in(&self) -> bool {
         self.login.is_some()
     }
 
-    /// Asks for permission to send to an address through the relay (RFC 8656 §10.1). Returns whether it is given.
-    /// Nothing is sent there.
+    /// Requests permission to relay to `peer` (RFC 8656 §10.1) and returns whether it was granted. No traffic is sent
+    /// to `peer`.
     pub(super) async fn permit(&mut self, peer: IpAddr) -> Result<bool, TurnError> {
         let id = TransactionId::generate();
         let peer = XorPeerAddress::new(SocketAddr::new(peer, 9), id);
@@ -123,13 +125,13 @@ impl Client {
         }
     }
 
-    /// Frees the relay (RFC 8656 §8.1). If that fails, it expires within minutes.
+    /// Deletes the allocation (RFC 8656 §8.1). Errors are ignored, because it expires within minutes anyway.
     pub(super) async fn release(mut self) {
         let now = Lifetime::new(0);
         let _ = self.request(REFRESH, TransactionId::generate(), Some(&now)).await;
     }
 
-    /// Sends a request, and returns its response.
+    /// Sends a request, signed if the server has issued a challenge, and returns the raw response.
     async fn request(
         &mut self,
         method: Method,
@@ -172,7 +174,7 @@ impl Socket {
     }
 }
 
-/// Waits for the response with this id. Others belong to requests that were sent twice.
+/// Waits for the response to transaction `id`, discarding late responses to retransmitted requests.
 async fn receive(socket: &UdpSocket, id: TransactionId) -> io::Result<Vec<u8>> {
     loop {
         let mut datagram = Vec::with_capacity(DATAGRAM_BYTES_MAX);
@@ -184,7 +186,7 @@ async fn receive(socket: &UdpSocket, id: TransactionId) -> io::Result<Vec<u8>> {
 }
 
 impl Login {
-    /// RFC 8489 §9.2.3.2: the server's first refusal has the realm and a nonce.
+    /// Extracts the realm and nonce from the server's initial 401 response (RFC 8489 §9.2.3.2).
     fn for_challenge(response: &[u8], credentials: &Credentials) -> Result<Self, TurnError> {
         let response = Message::from_bytes(response).map_err(invalid)?;
         let realm = response.attribute::<Realm>().map_err(invalid)?.realm().to_owned();
@@ -205,7 +207,7 @@ impl Login {
     }
 }
 
-/// Parses a response. An error response becomes an error.
+/// Parses a response, converting a STUN error response into `Err`.
 fn success(response: &[u8]) -> Result<Message<'_>, TurnError> {
     let response = Message::from_bytes(response).map_err(invalid)?;
     if response.has_class(MessageClass::Success) {

@@ -1,12 +1,10 @@
-//! Migration from other servers, and account export.
+//! Migration from other XMPP servers, and account export.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | reading and writing XEP-0227 documents | `xep0227/` |
-//! | reading Openfire's databases and dumps | `openfire/` |
-//! | the intermediate format for a whole server | `records` |
-//! | operations that import a whole server | `server/` |
-//! | operations that import and export accounts | `accounts/` |
+//! - `xep0227` reads and writes XEP-0227 documents.
+//! - `openfire` reads Openfire databases and dumps.
+//! - `records` defines the intermediate format for migrating a whole server.
+//! - `server` has the operations that import those records.
+//! - `accounts` has the operations that import and export individual accounts.
 
 pub mod accounts;
 pub mod openfire;
@@ -14,7 +12,7 @@ pub mod records;
 pub mod server;
 pub mod xep0227;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 /// Adds the operations that have a REST route to `table`.

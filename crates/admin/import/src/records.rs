@@ -1,7 +1,8 @@
-//! The data of another server, on its way from a reader of that server's database to the operation that stores it.
+//! The intermediate format between a reader for the source server's database and the operation that stores its data.
 //!
-//! A [`Record`] is an account, a room or the like. Each of its [`Part`]s has a key. The operation remembers a digest of each
-//! part. So another import applies only what has changed at the other server, and keeps what has changed here.
+//! A [`Record`] represents an entity such as an account or a room, and consists of keyed [`Part`]s. The operation
+//! stores a digest of each part, so a repeated import applies only the changes made on the source server and preserves
+//! those made in Hearth.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use i18n::{StaticText, Text};
@@ -10,61 +11,62 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use crate::xep0227::Keys;
 
-/// One request of an import.
+/// The payload of one import request.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Batch {
-    /// Domain of the host.
+    /// Domain of the destination host.
     pub host: String,
-    /// Whether nothing may be changed.
+    /// Whether this is a dry run, which must not change anything.
     pub is_rehearsal: bool,
-    /// Whether the records may lack parts that the other server still has. Nothing is removed then.
+    /// Whether the records may lack parts that still exist on the source server. If so, nothing is removed.
     pub is_incomplete: bool,
-    /// Description of the other server, in the first batch. That one adds the host, and gets [`Outcome::known`].
+    /// Description of the source server. Set only in the first batch, which creates the host and returns
+    /// [`Outcome::known`].
     pub source: Option<String>,
-    /// The records, which are stored in this order.
+    /// Records to store, in order.
     pub records: Vec<Record>,
     /// Archived messages.
     pub messages: Vec<Message>,
-    /// Rooms that have got messages, by [`Record::name`].
+    /// Rooms that received messages and must be reloaded, identified by [`Record::name`].
     pub changed_rooms: Vec<String>,
 }
 
 /// Result of a [`Batch`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The accounts, groups, rooms, nodes and days that earlier imports have taken over.
+    /// The accounts, groups, rooms, PubSub nodes and days that earlier imports stored.
     pub known: Vec<(RecordKind, String)>,
-    /// The accounts and rooms of the batch that can get messages, with their numbers. A rehearsal may have 0.
+    /// The batch's accounts and rooms that can receive messages, with their database IDs. An ID may be 0 in a dry run.
     pub owners: Vec<(RecordKind, String, i64)>,
-    /// What has become of the parts.
+    /// Number of parts per category and disposition.
     pub counts: Vec<(Category, Fate, u64)>,
-    /// The parts that were left out, and other things to know.
+    /// Notes on skipped parts and anything else that needs the operator's attention.
     pub notes: Vec<Note>,
     /// For each message, whether it was new to any archive.
     pub new_messages: Vec<bool>,
 }
 
-/// What an import does with a part.
+/// The action that an import took for a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fate {
-    /// It is new or has changed, and is stored.
+    /// The part was new or changed, and has been stored.
     Taken,
-    /// An earlier import has stored it.
+    /// An earlier import already stored the same part.
     Unchanged,
-    /// The other server no longer has it, so it is removed.
+    /// The part no longer exists on the source server, and has been removed.
     Removed,
 }
 
-/// Something that an operator has to know about a part.
+/// A notice to the operator about one part.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Note {
     /// The kind of part.
     pub category: Category,
-    /// Whether the part is left out. Otherwise it is taken over with a difference.
+    /// `true` if the part was skipped, `false` if it was imported with changes.
     pub is_loss: bool,
-    /// The reason. Notes with the same one are shown together.
+    /// Explanation for the operator. The report groups notes by this text.
     pub why: Text,
-    /// The account or room, and the part or its place in the file.
+    /// The account or room, followed by the part's key or its line in the dump.
     pub place: String,
 }
 
@@ -73,30 +75,30 @@ pub struct Note {
 pub enum RecordKind {
     /// Settings and roles.
     Settings,
-    /// An account, by localpart.
+    /// An account, named by its localpart.
     Account,
-    /// A group.
+    /// A group and its members.
     Group,
-    /// The rosters that show a group. They may be those of groups that come later.
+    /// A group's shared roster settings. These are separate because they may refer to groups that are imported later.
     Sharing,
-    /// A room: localpart, `@` and the subdomain of its service.
+    /// A room, named `localpart@subdomain`.
     Room,
-    /// A node of the host's publish-subscribe service.
+    /// A node on the host's PubSub service.
     Node,
-    /// The mark that the messages of a day are stored. Its name has their digest, and it has no parts.
+    /// Marks one day's messages as stored. It has no parts, and its name includes the messages' digest.
     Day,
 }
 
-/// An account, a room or the like, with all that belongs to it.
+/// An entity such as an account or a room, with all of its data.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Record {
-    /// Its kind.
+    /// Determines how `name` is interpreted and which parts can occur.
     pub kind: RecordKind,
-    /// Its name among those of its kind.
+    /// Unique among records of the same kind.
     pub name: String,
-    /// Its parts. The first one describes the record itself. An account without parts was deleted at the other server.
+    /// The first part describes the entity itself. An account without parts was deleted on the source server.
     pub parts: Vec<Part>,
-    /// Times of an account's creation and last logout.
+    /// An account's creation time and last logout time.
     #[serde(serialize_with = "write_times", deserialize_with = "read_times")]
     pub times: [Option<Timestamp>; 2],
 }
@@ -112,29 +114,30 @@ fn read_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Time
     Ok(micros.map(|micros| micros.map(storage::time)))
 }
 
-/// A part of a record. Addresses are normalised and XML is well-formed.
+/// An individually tracked piece of a record. JIDs are normalized and XML is well-formed.
 #[derive(Clone, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the comments of the variants describe their fields")]
+#[expect(missing_docs, reason = "fields are described in the variant docs")]
 pub enum Part {
-    /// The name of an account in rosters, and the source of accounts that has its password.
+    /// An account's display name in rosters, and the authentication backend that holds its password, if any.
     Account {
         display_name: String,
         source: Option<String>,
     },
-    /// The password, or else its keys for SCRAM-SHA-1. `stamp` changes with it, and is hard to guess from.
+    /// A password or, failing that, its SCRAM-SHA-1 keys. `stamp` changes along with the password but does not make it
+    /// easy to guess.
     Password {
         password: Option<String>,
         keys: Option<Keys>,
         stamp: Vec<u8>,
     },
-    /// The account is locked.
+    /// An account lock.
     Lock {
         #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
         until: Option<Timestamp>,
     },
-    /// A value that a program keeps for the account.
+    /// A custom property that an application stored on the account.
     Value { name: String, value: String },
-    /// An item of the roster. `request` is a subscription request that waits.
+    /// A roster item. `request` is a pending inbound subscription request.
     Contact {
         jid: String,
         name: String,
@@ -145,66 +148,67 @@ pub enum Part {
         request: Option<String>,
         is_listed: bool,
     },
-    /// An address on the block list.
+    /// A blocklist entry.
     Blocked { jid: String },
-    /// The vCard.
+    /// The account's vCard.
     Vcard { xml: String },
-    /// An element of private XML.
+    /// A private XML element.
     Private {
         name: String,
         namespace: String,
         xml: String,
     },
-    /// A bookmark as XEP-0048 has it, and that of a room also as an item of XEP-0402.
+    /// A bookmark in XEP-0048 format. For a room, `item` holds the XEP-0402 equivalent.
     Bookmark {
         address: String,
         xml: String,
         item: Option<String>,
     },
-    /// A message that waits for the account. `id` is its [`LogId`](storage::LogId).
+    /// An offline message. `id` is its [`LogId`](storage::LogId).
     Offline { id: i64, from: String, stanza: String },
-    /// A node, with its configuration in stored form.
+    /// A PubSub node, with its configuration in storage format.
     Node {
         node: String,
         creator: String,
         config: String,
         collection: Option<String>,
     },
-    /// An item of a node. The oldest comes first.
+    /// A PubSub item. Items are ordered oldest first.
     Item {
         node: String,
         id: String,
         publisher: String,
         payload: String,
     },
-    /// An affiliation with a node.
+    /// An affiliation with a PubSub node.
     NodeAffiliation {
         node: String,
         jid: String,
         affiliation: String,
     },
-    /// A subscription to a node.
+    /// A subscription to a PubSub node.
     Subscription { node: String, jid: String, state: String },
-    /// A group, and the source of accounts that has its members.
+    /// A group, and the authentication backend that manages its members, if any.
     Group {
         description: String,
         source: Option<String>,
     },
-    /// A member of a group.
+    /// A group member.
     Member { localpart: String, is_admin: bool },
-    /// A group is shown to all, to the members of `viewers`, or else to its own.
+    /// Shared roster settings. The group is visible to all users, to members of the `viewers` groups, or by default to
+    /// its own members.
     Sharing {
         display_name: String,
         is_for_all: bool,
         viewers: Vec<String>,
     },
-    /// A room, with its whole configuration as a form.
+    /// A room, with its full configuration as a data form.
     Room {
         title: String,
         is_public: bool,
         form: String,
     },
-    /// The message that has set the subject.
+    /// The message that set the room's subject.
     Subject { stanza: String },
     /// An affiliation with a room.
     Affiliation {
@@ -212,29 +216,29 @@ pub enum Part {
         affiliation: String,
         nick: Option<String>,
     },
-    /// The affiliation of a group with a room.
+    /// A group's affiliation with a room.
     RoomGroup { group: String, affiliation: String },
-    /// A service for chat rooms.
+    /// A MUC service.
     RoomService {
         subdomain: String,
         title: String,
         is_hidden: bool,
         is_restricted: bool,
     },
-    /// A system property, or one `entry` of a list. A value that the operator has set here stays.
+    /// A property, or one `entry` of a list-valued property. A value that the operator set in Hearth takes precedence.
     Property {
         name: String,
         value: String,
         entry: Option<String>,
     },
-    /// Archives keep messages for these days, or for ever with 0. `is_compliance` turns the compliance archive on.
+    /// Archive retention in days, where 0 means unlimited. `is_compliance` enables the compliance archive.
     Archives { keep_days: u32, is_compliance: bool },
-    /// A source of accounts. Its name is that of its kind.
+    /// An authentication backend, named after its type.
     Source {
         name: String,
         settings: Vec<(String, String)>,
     },
-    /// The account is an owner of the server. `password` repeats its [`Part::Password`], if it has one.
+    /// Grants an account the owner role. `password` repeats its [`Part::Password`], if it has one.
     Administrator {
         localpart: String,
         password: Option<Box<Part>>,
@@ -246,32 +250,32 @@ pub enum Part {
 /// An archived message.
 #[derive(Serialize, Deserialize)]
 pub struct Message {
-    /// Its [`LogId`](storage::LogId). A sender's copy adds 1, and that of the compliance archive 2.
+    /// Base [`LogId`](storage::LogId). The sender's copy uses `id + 1`, and the compliance archive's uses `id + 2`.
     pub id: i64,
-    /// The stanza in stored form.
+    /// The stanza in storage format.
     pub stanza: String,
-    /// Its places.
+    /// One entry for each archive that stores the message.
     pub copies: Vec<MessageCopy>,
 }
 
-/// A message in one archive.
+/// One archive's copy of a message.
 #[derive(Serialize, Deserialize)]
 pub struct MessageCopy {
-    /// The account or room. `None`: the compliance archive.
+    /// The owning account or room, or `None` for the compliance archive.
     pub owner: Option<(RecordKind, String)>,
-    /// Its number, from [`Outcome::owners`].
+    /// The owner's database ID, from [`Outcome::owners`].
     pub number: i64,
-    /// The other party, or the sender for a room and the compliance archive.
+    /// The other party's JID. For rooms and the compliance archive, this is the sender.
     pub peer: String,
-    /// Whether the account has sent it.
+    /// Whether the owning account sent the message.
     pub is_sent: bool,
-    /// The stanza, if it differs here.
+    /// Overrides the message's stanza for this copy.
     pub stanza: Option<String>,
 }
 
 macro_rules! categories {
     ($($name:ident $label:expr,)+) => {
-        /// A row in the counts of an import.
+        /// A kind of data, shown as one row in the import report.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         #[expect(missing_docs, reason = "see the labels")]
@@ -280,7 +284,7 @@ macro_rules! categories {
         }
 
         impl Category {
-            /// Its name for people.
+            /// Returns the human-readable name.
             #[must_use]
             pub fn label(self) -> StaticText {
                 match self {
@@ -297,19 +301,19 @@ categories! {
     Locks StaticText("account locks"),
     Administrators StaticText("administrators"),
     Contacts StaticText("contacts"),
-    Blocked StaticText("blocked addresses"),
-    Profiles StaticText("profiles"),
+    Blocked StaticText("blocked JIDs"),
+    Profiles StaticText("vCards"),
     OfflineMessages StaticText("offline messages"),
-    PrivateXml StaticText("private data"),
+    PrivateXml StaticText("private XML"),
     Bookmarks StaticText("bookmarks"),
     Values StaticText("account properties"),
     Groups StaticText("groups"),
     Members StaticText("group members"),
     SharedGroups StaticText("shared groups"),
-    Nodes StaticText("PEP and pubsub nodes"),
+    Nodes StaticText("PEP and PubSub nodes"),
     Items StaticText("published items"),
-    NodeAffiliations StaticText("node affiliations"),
-    Subscriptions StaticText("node subscriptions"),
+    NodeAffiliations StaticText("PubSub affiliations"),
+    Subscriptions StaticText("PubSub subscriptions"),
     RoomServices StaticText("chat room services"),
     Rooms StaticText("chat rooms"),
     Subjects StaticText("room subjects"),
@@ -317,12 +321,13 @@ categories! {
     RoomGroups StaticText("groups in rooms"),
     RoomMessages StaticText("room messages"),
     Messages StaticText("archived messages"),
-    Sources StaticText("sources of accounts"),
+    Sources StaticText("authentication backends"),
     Properties StaticText("settings"),
 }
 
 impl Part {
-    /// Identifies the part in its record. That of a node's item, affiliation or subscription has the node, then a line break.
+    /// Returns the key that identifies the part within its record. Keys for PubSub items, affiliations and
+    /// subscriptions are prefixed with the node ID and a newline.
     #[must_use]
     pub fn key(&self) -> (Category, String) {
         let of_node = |node: &str, name: &str| format!("{node}\n{name}");
@@ -365,7 +370,7 @@ impl Part {
 }
 
 impl Record {
-    /// A record without times.
+    /// Creates a record without timestamps.
     #[must_use]
     pub fn new(kind: RecordKind, name: impl Into<String>, parts: Vec<Part>) -> Self {
         let (name, times) = (name.into(), [None; 2]);
@@ -377,7 +382,7 @@ impl Record {
         }
     }
 
-    /// The place of a part with this key, for a note.
+    /// Formats the location of the part with `key`, for use in a note.
     #[must_use]
     pub fn place(&self, key: &str) -> String {
         let parts = [self.name.as_str(), &key.replace('\n', " ")].map(str::to_owned);
@@ -389,16 +394,16 @@ impl Record {
     }
 }
 
-/// Encodes a [`Batch`] or an [`Outcome`] for a JSON string. Only the same version of Hearth can decode it.
+/// Encodes a [`Batch`] or an [`Outcome`] for embedding in a JSON string. Only the same Hearth version can decode it.
 ///
 /// # Panics
-/// Never: their serialisation cannot fail.
+/// Panics if serialization fails, which cannot happen for these types.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> String {
-    STANDARD.encode(postcard::to_allocvec(&(env!("CARGO_PKG_VERSION"), value)).expect("the types can be serialised"))
+    STANDARD.encode(postcard::to_allocvec(&(env!("CARGO_PKG_VERSION"), value)).expect("serialization is infallible"))
 }
 
-/// Decodes the result of [`encode`]; `None` if another version has made it.
+/// Decodes the output of [`encode`]. Returns `None` if a different version produced it.
 #[must_use]
 pub fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
     let (version, value): (String, T) = postcard::from_bytes(&STANDARD.decode(text).ok()?).ok()?;

@@ -1,39 +1,39 @@
-//! Interface from the set-up to the running process: configuration, checks and restart.
+//! The interface through which first-run setup configures, checks and restarts the server process.
 
 use std::{path::PathBuf, pin::Pin};
 
 use i18n::Text;
 use ops::server::Finding;
 
-/// Functions of the process that the set-up uses.
+/// Process-level hooks for first-run setup.
 pub trait Install: Send + Sync {
-    /// Present configuration, and which parts of it are fixed.
+    /// Returns the current configuration and which parts of it are pinned.
     fn configured(&self) -> Configured;
 
-    /// Checks names, ports and certificate of a domain.
+    /// Checks a domain's DNS records, ports and certificate.
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a>;
 
-    /// Connects to a database as a test, with a timeout.
+    /// Tests a database connection, with a timeout.
     fn try_database<'a>(&'a self, url: &'a str) -> CheckResults<'a>;
 
-    /// Writes the database settings into the configuration file, unless that would overwrite something.
+    /// Writes the database settings to the configuration file, unless that would overwrite existing content.
     fn write(&self, database: &str, domain: &str) -> Written;
 
-    /// Restarts the server with the same set-up token.
+    /// Restarts the server, preserving the setup token.
     fn restart(&self, token: &str);
 }
 
-/// Future for the results of a check.
+/// A future that resolves to a check's findings.
 pub type CheckResults<'a> = Pin<Box<dyn Future<Output = Vec<Finding>> + Send + 'a>>;
 
-/// Present configuration.
+/// The parts of the current configuration that setup can change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configured {
     /// Database URL without its password.
     pub database: String,
-    /// Place that fixes the database: file and line, variable or flag.
+    /// The file and line, environment variable or flag that pins the database, if any.
     pub database_by: Option<String>,
-    /// Place that fixes the domains.
+    /// The file and line, environment variable or flag that pins the domains, if any.
     pub domains_by: Option<String>,
 }
 
@@ -42,13 +42,13 @@ pub struct Configured {
 pub enum Written {
     /// The file was written.
     Done(PathBuf),
-    /// The file was not changed.
+    /// The file was left unchanged and must be edited manually.
     Not {
-        /// Path of the file.
+        /// Path to the configuration file.
         path: PathBuf,
-        /// Reason.
+        /// The reason that the file could not be written.
         why: Text,
-        /// Lines to add at the beginning of the file.
+        /// Lines for the operator to add at the top of the file.
         lines: String,
     },
 }

@@ -1,13 +1,12 @@
-//! Logins other than SASL: the console, first-run setup, the account portal and the Openfire REST API.
+//! Non-SASL login flows: the admin console, first-run setup, the account portal and the Openfire REST API.
 //!
-//! Each flow passes `auth::admission` for its grant. The crates `console`, `api` and `adhoc` provide the user interfaces.
+//! Every flow obtains its grant from `auth::admission`. The `console`, `api` and `adhoc` crates provide the user
+//! interfaces.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | console logins: password, second factor, SSO | `console/` |
-//! | first-run setup; its interface to the process | `setup`; `install` |
-//! | the account portal: devices, password reset, export | `self_service/` |
-//! | callers of the Openfire REST API | `openfire` |
+//! - `console`: admin console login with a password, 2FA or SSO
+//! - `setup`, `install`: first-run setup and its interface to the server process
+//! - `self_service`: the account portal, including devices, password reset and export
+//! - `openfire`: authentication for the Openfire REST API
 
 mod console;
 mod install;
@@ -15,7 +14,7 @@ mod openfire;
 pub mod self_service;
 mod setup;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use console::{

@@ -19,10 +19,10 @@ use subtle::ConstantTimeEq as _;
 
 use crate::{LoginError, Logins};
 
-/// Finds the caller of a request.
+/// Authenticates a request and returns the calling actor.
 ///
 /// # Errors
-/// If the proof is wrong, or the address is blocked.
+/// Fails if the credential is wrong or the IP address is blocked.
 pub async fn openfire_caller(
     services: &Services,
     settings: &OpenfireApiSettings,
@@ -41,7 +41,8 @@ pub async fn openfire_caller(
         }
         (Proof::Header(header), Authentication::Basic) => check_basic(services, &settings.host, header, from).await?,
         (Proof::Header(secret) | Proof::Secret(secret), _) => {
-            // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
+            // Unlike a token, the shared secret may be short enough to guess, so a blocked IP address must not learn
+            // whether its guess was correct.
             let arrival = services.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
             let is_right: bool = Sha256::digest(secret)[..]
                 .ct_eq(&Sha256::digest(&settings.secret)[..])
@@ -72,10 +73,12 @@ async fn check_basic(
         .as_deref()
         .and_then(|it| it.split_once(':'))
         .ok_or(Refusal::Unauthorized)?;
+
     let console: ConsoleSettings = services.properties.values().await.map_err(Refusal::Failed)?.read();
     if console.second_factor == SecondFactorRule::Required {
         return Err(Refusal::Unauthorized);
     }
+
     let address = if name.contains('@') {
         name.to_owned()
     } else {

@@ -1,5 +1,6 @@
-//! Set-up of a new server: domain, database and first administrator. It needs the token from the server's terminal, and
-//! ends with the first administrator.
+//! First-run setup, which chooses the domain and database and creates the first administrator.
+//!
+//! Setup requires the token printed to the server's terminal, and closes once an administrator exists.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -23,16 +24,16 @@ use subtle::ConstantTimeEq;
 
 use super::install::{Configured, Install, Written};
 
-/// 144 bits: impossible to guess.
+/// 144 bits of entropy, which makes guessing infeasible.
 const TOKEN_BYTES: usize = 18;
 
-/// Set-up of a new server; possible until there is an administrator.
+/// The first-run setup flow, available until an administrator exists.
 #[derive(Clone)]
 pub struct Setup {
     services: Services,
     install: Arc<dyn Install>,
     token: String,
-    /// ID of this process; the page uses it to see that the restart is complete.
+    /// Random per-process ID that lets the setup page detect a completed restart.
     instance_id: String,
     chosen: Arc<Mutex<Chosen>>,
 }
@@ -41,21 +42,21 @@ pub struct Setup {
 #[derive(Debug, Clone, Copy)]
 pub struct SetupToken(());
 
-/// Choices that are not in effect yet.
+/// Choices that have not been applied yet.
 #[derive(Clone, Default)]
 struct Chosen {
     domain: Option<String>,
     database: Option<String>,
 }
 
-/// State of the set-up.
+/// Current state of the setup flow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetupInfo {
     /// Chosen domain, or the first host.
     pub domain: String,
-    /// Number of accounts in the database in use.
+    /// Number of accounts in the current database.
     pub accounts: u64,
-    /// Present configuration.
+    /// The configuration currently in effect.
     pub configured: Configured,
 }
 
@@ -64,14 +65,14 @@ pub struct SetupInfo {
 pub enum Applied {
     /// The choices are already in effect.
     Holds,
-    /// The server restarts with the choices.
+    /// The server is restarting to apply the choices.
     Restarts,
     /// The operator must write the choices into the configuration file and restart the server.
     ByHand(Written),
 }
 
 impl Setup {
-    /// Set-up with a new token, or with the token of the previous process after a restart.
+    /// Creates the setup flow. After a restart, pass the previous process's `token`; otherwise a new one is generated.
     #[must_use]
     pub fn new(services: Services, install: Arc<dyn Install>, token: Option<String>) -> Self {
         Self {
@@ -83,22 +84,22 @@ impl Setup {
         }
     }
 
-    /// Token that the terminal shows.
+    /// Returns the token to print to the terminal.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// ID of this process; a new one shows that the restart is complete.
+    /// Returns this process's random ID, which changes on restart.
     #[must_use]
     pub fn instance_id(&self) -> &str {
         &self.instance_id
     }
 
-    /// Whether there is no administrator yet.
+    /// Returns whether setup is still available, meaning that no administrator exists yet.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn is_open(&self) -> Result<bool, OpsError> {
         Ok(!self.services.storage.administrators().is_any().await?)
@@ -107,37 +108,37 @@ impl Setup {
     /// Exchanges the token for the grant that every setup step requires.
     ///
     /// # Errors
-    /// If the address is refused or the token is wrong.
+    /// Fails if the IP address is denied or the token is wrong.
     #[crate::boxed]
     pub async fn admit(&self, token: &str, from: IpAddr) -> Result<Grant<SetupToken>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::Setup, from)?;
         if bool::from(token.trim().as_bytes().ct_eq(self.token.as_bytes())) {
             return Ok(arrival.admit(Subject::default(), SetupToken(())).await?);
         }
-        tracing::warn!("setup was tried with a wrong token");
+        tracing::warn!("setup attempted with an invalid token");
         Err(OpsError::WrongToken)
     }
 
-    /// Minimum number of characters of the first administrator's password.
+    /// Returns the minimum password length for the first administrator, in characters.
     #[must_use]
     pub fn password_min_length(&self) -> usize {
         self.services.authenticator.admin_password_min_length()
     }
 
-    /// Domains for the first administrator's account; the first host comes first.
+    /// Lists the domains available for the first administrator's account, starting with the first host.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn domains(&self) -> Result<Vec<String>, OpsError> {
         let hosts = self.services.storage.hosts().list().await?;
         Ok(hosts.into_iter().map(|host| host.domain).collect())
     }
 
-    /// Returns the state of the set-up.
+    /// Returns the current setup state.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn info(&self) -> Result<SetupInfo, OpsError> {
         let chosen = self.chosen.lock().clone();
@@ -152,19 +153,19 @@ impl Setup {
         })
     }
 
-    /// Checks names, ports and certificate of a domain.
+    /// Checks a domain's DNS records, ports and certificate.
     ///
     /// # Errors
-    /// If the domain is not valid.
+    /// Fails if the domain is invalid.
     #[crate::boxed]
     pub async fn check_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<Vec<Finding>, OpsError> {
         Ok(self.install.check_domain(&prepared(domain)?).await)
     }
 
-    /// Chooses the domain, and returns it in prepared form. [`Setup::apply`] puts it into effect.
+    /// Selects the domain and returns it in normalized form. The choice takes effect in [`Setup::apply`].
     ///
     /// # Errors
-    /// If the domain is not valid, or the configuration fixes another one.
+    /// Fails if the domain is invalid or the configuration pins a different one.
     #[crate::boxed]
     pub async fn choose_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<String, OpsError> {
         let domain = prepared(domain)?;
@@ -183,18 +184,19 @@ impl Setup {
         Ok(domain)
     }
 
-    /// Connects to a database as a test.
+    /// Tests the connection to a database without selecting it.
     #[crate::boxed]
     pub async fn try_database(&self, _grant: &Grant<SetupToken>, url: &str) -> Vec<Finding> {
         self.install.try_database(url).await
     }
 
-    /// Chooses a new database, or none to keep the present one. [`Setup::apply`] puts it into effect. Accounts are not
-    /// copied: if there are any, `leaves_accounts` confirms that they may stay behind.
+    /// Selects a new database, or keeps the current one if `url` is `None`. The choice takes effect in
+    /// [`Setup::apply`].
+    ///
+    /// Existing accounts are not copied. If there are any, `leaves_accounts` must confirm that they can be left behind.
     ///
     /// # Errors
-    /// If the database is not supported, the configuration fixes another one, or accounts would stay
-    /// behind without a confirmation.
+    /// Fails if the database is unsupported, the configuration pins a different one, or that confirmation is missing.
     #[crate::boxed]
     pub async fn choose_database(
         &self,
@@ -223,7 +225,7 @@ impl Setup {
         Ok(())
     }
 
-    /// Number of accounts of all hosts.
+    /// Counts the accounts across all hosts.
     async fn count_accounts(&self) -> Result<u64, OpsError> {
         let mut count = 0;
         for host in self.services.storage.hosts().list().await? {
@@ -232,15 +234,16 @@ impl Setup {
         Ok(count)
     }
 
-    /// Puts the choices into effect. Restarts the server if they differ from the present configuration.
+    /// Applies the choices, restarting the server if they differ from the current configuration.
     ///
     /// # Errors
-    /// If there is an administrator, or the database fails.
+    /// Fails if an administrator already exists, or on a database error.
     #[crate::boxed]
     pub async fn apply(&self, _grant: &Grant<SetupToken>) -> Result<Applied, OpsError> {
         if !self.is_open().await? {
             return Err(OpsError::AlreadySetUp);
         }
+
         let chosen = self.chosen.lock().clone();
         let domain = self.info().await?.domain;
         if let Some(database) = &chosen.database {
@@ -252,7 +255,7 @@ impl Setup {
                 .record_work(&actor(), "setup.database", entry, work)
                 .await?
             {
-                Written::Done(path) => tracing::info!(path = %path.display(), "the setup has changed the database"),
+                Written::Done(path) => tracing::info!(path = %path.display(), "setup changed the database"),
                 not => return Ok(Applied::ByHand(not)),
             }
         } else if let Some(domain) = &chosen.domain {
@@ -264,14 +267,15 @@ impl Setup {
         } else {
             return Ok(Applied::Holds);
         }
+
         self.install.restart(&self.token);
         Ok(Applied::Restarts)
     }
 
-    /// Creates the first owner. If two requests come at once, only one succeeds.
+    /// Creates the first owner. If two requests race, only one succeeds.
     ///
     /// # Errors
-    /// If there is an administrator, or the account cannot be made.
+    /// Fails if an administrator already exists or the account cannot be created.
     #[crate::boxed]
     pub async fn make_owner(
         &self,
@@ -291,27 +295,33 @@ impl Setup {
             .await
     }
 
-    /// Creates the first owner, as the configuration asks, with this name at the first host. Returns its address, or
-    /// `None` if there is an administrator. Of several servers that start at once, one creates it.
+    /// Creates the first owner from configured credentials, as `name` on the first host.
+    ///
+    /// Returns the owner's JID, or `None` if an administrator already exists. If several nodes start concurrently, only
+    /// one creates the owner.
     ///
     /// # Errors
-    /// If the name or the password cannot be used, the account exists with another password, or the database fails.
+    /// Fails if the username or password is rejected or the account exists with a different password, or on a database
+    /// error.
     #[crate::boxed]
     pub async fn make_configured_owner(&self, name: &str, password: &Password) -> Result<Option<String>, OpsError> {
         if !self.is_open().await? {
             return Ok(None);
         }
+
         let domain = self.domains().await?.into_iter().next().unwrap_or_default();
         let (actor, address) = (actor(), format!("{name}@{domain}"));
         let (jid, _) = account_address(&address)?;
         let added = self.services.call(&actor, new_owner(&address, password)).await;
         let account = find_account(&self.services.storage, &jid).await?;
-        // Another server may have added the account, and then failed. With another password, it is somebody else's.
+        // Another node may have created the account and then failed. If the password differs, though, the account
+        // belongs to someone else.
         if let Err(error) = added
             && (account.is_none() || !self.has_password(&jid, password).await)
         {
             return if self.is_open().await? { Err(error) } else { Ok(None) };
         }
+
         let account = account.ok_or(OpsError::NoAccount(jid))?;
         let administrators = self.services.storage.administrators();
         if administrators.grant_first(account.id, &actor.to_string()).await? != RoleChange::Done {
@@ -324,7 +334,7 @@ impl Setup {
         Ok(Some(address))
     }
 
-    /// Returns whether somebody on this machine can log in to the account with this password.
+    /// Returns whether a login from localhost with `password` would succeed.
     async fn has_password(&self, account: &Jid, password: &Password) -> bool {
         let (name, from) = (account.local().unwrap_or_default(), Ipv4Addr::LOCALHOST.into());
         let authenticator = &self.services.authenticator;
@@ -338,6 +348,7 @@ impl Setup {
         if !self.is_open().await? {
             return Err(OpsError::AlreadySetUp);
         }
+
         let (jid, _) = account_address(address)?;
         self.services.call(actor, new_owner(address, password)).await?;
         let account = find_account(&self.services.storage, &jid).await?;
@@ -351,6 +362,8 @@ impl Setup {
         if change == RoleChange::Done {
             return Ok(());
         }
+
+        // Another request won the race, so roll back the new account.
         self.services
             .call(
                 actor,
@@ -371,7 +384,7 @@ fn owner_entry(address: &str) -> Entry {
     Entry::of(address).after("owner".to_owned())
 }
 
-/// The request for the account of the first owner.
+/// Builds the request that creates the first owner's account.
 fn new_owner(address: &str, password: &Password) -> AddAccount {
     AddAccount {
         jid: address.to_owned(),
@@ -385,7 +398,7 @@ fn new_token() -> String {
     URL_SAFE_NO_PAD.encode(base::random::bytes::<TOKEN_BYTES>())
 }
 
-/// Domain in prepared form (RFC 7622).
+/// Validates and normalizes a domain (RFC 7622).
 fn prepared(text: &str) -> Result<String, OpsError> {
     let jid = Jid::from_parts(None, text.trim(), None);
     let jid = jid.map_err(|_| OpsError::NoDomain(text.to_owned()))?;

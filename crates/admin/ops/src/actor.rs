@@ -8,13 +8,13 @@ use protocol::Jid;
 
 use crate::{Effect, Grant, OpsError, integrations::Scope};
 
-/// A person or program that requests an operation.
+/// The user or API client on whose behalf an operation runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Actor {
-    /// A user of this machine with access to the control socket or the database file. Has all permissions, because such
-    /// a user could change the data without this server.
+    /// An OS user with access to the control socket or the database file. Has all permissions, since such a user could
+    /// modify the data directly anyway.
     Local {
-        /// User name, for the audit log.
+        /// OS username, for the audit log.
         user: String,
     },
     /// An administrator.
@@ -26,40 +26,40 @@ pub enum Actor {
         /// IP address, for the audit log.
         address: Option<IpAddr>,
     },
-    /// A program with an API token.
+    /// An API client authenticated by a token.
     Token {
         /// Name of the token.
         name: String,
-        /// Bare JID of the administrator that the token acts for.
+        /// Bare JID of the administrator on whose behalf the token acts.
         jid: Jid,
         /// Role of the token.
         role: Role,
         /// IP address, for the audit log.
         address: Option<IpAddr>,
-        /// Expiry time; none: never.
+        /// Expiry time, or `None` if the token never expires.
         ends_at: Option<Timestamp>,
     },
 }
 
-/// Permissions of an actor.
+/// An actor's permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Role {
     /// All permissions.
     Owner,
-    /// Permission for everything that belongs to this host.
+    /// Can manage everything that belongs to this host.
     Host(String),
-    /// Permission to read everything and change nothing.
+    /// Can read everything but change nothing.
     ReadOnly,
-    /// Permission to add and remove members of certain groups, and nothing else. Nobody grants this role: an account
-    /// without another role has it while it is administrator of a group.
+    /// Can only add and remove members of certain groups. Held implicitly by a group's administrators if they have no
+    /// other role.
     GroupAdmin,
-    /// No permissions beyond the own account. Nobody grants this role: every other account has it.
+    /// Can only access its own account. Held implicitly by all other accounts.
     User,
-    /// Permission for these scopes, and nothing else. A token with scopes has it.
+    /// The role of a scoped token, which can only do what its scopes allow.
     Program {
-        /// The role that the token would have without them: [`Role::Owner`] or [`Role::Host`].
+        /// The role the token would have without scopes: [`Role::Owner`] or [`Role::Host`].
         within: Box<Role>,
-        /// The scopes.
+        /// The permitted actions.
         scopes: Vec<Scope>,
     },
 }
@@ -67,24 +67,24 @@ pub enum Role {
 /// Minimum role for an operation. The operation itself decides which accounts and hosts the actor can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Needs {
-    /// Any account of the host, also of an ordinary user.
+    /// Any account, including ordinary users.
     Account,
-    /// Any role of an administrator of the server or a host.
+    /// Any server or host administrator.
     Login,
     /// A role that can read the whole server.
     Server,
-    /// A role that can change the whole server or one host.
+    /// A role that can modify the whole server or one host.
     Change,
-    /// A role that can change the members of a group.
+    /// A role that can manage a group's members.
     Members,
-    /// A token with scopes, or a role that can change the whole server or one host. The operation checks the scope.
+    /// A scoped token, or a role that can modify the whole server or one host. The operation checks the scope itself.
     Program,
-    /// Role of an owner.
+    /// The owner role.
     Owner,
 }
 
 impl Needs {
-    /// Whether this role is sufficient.
+    /// Returns whether `role` meets this requirement.
     #[must_use]
     pub fn allows(self, role: &Role) -> bool {
         match self {
@@ -100,7 +100,7 @@ impl Needs {
 }
 
 impl Actor {
-    /// The actor of jobs.
+    /// Returns the actor that scheduled jobs run as.
     #[must_use]
     pub fn server() -> Self {
         Self::Local {
@@ -108,7 +108,7 @@ impl Actor {
         }
     }
 
-    /// The actor of an admitted API request, which acts for this bare JID with this role.
+    /// Builds the actor for an admitted API request from the granted bare JID and role.
     pub fn program(grant: &Grant<(Jid, Role)>, name: String, ends_at: Option<Timestamp>) -> Self {
         Self::Token {
             name,
@@ -119,7 +119,7 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor has this role.
+    /// Checks that the actor's role satisfies `needs`.
     pub(crate) fn require(&self, needs: Needs) -> Result<(), OpsError> {
         match needs.allows(self.role()) {
             true => Ok(()),
@@ -127,10 +127,10 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor's role is for this host.
+    /// Checks that the actor can access this host.
     ///
     /// # Errors
-    /// If it is for another host, or for none.
+    /// Fails if the actor administers a different host, or none at all.
     pub fn require_host(&self, domain: &str) -> Result<(), OpsError> {
         match self.role() {
             Role::Host(own) if own != domain => Err(self.denied(Text::untranslated(domain))),
@@ -139,13 +139,13 @@ impl Actor {
         }
     }
 
-    /// Whether the actor may read the data of this host.
+    /// Returns whether the actor can read this host's data.
     #[must_use]
     pub fn reaches(&self, domain: &str) -> bool {
         self.require_host(domain).is_ok()
     }
 
-    /// Role of the actor.
+    /// Returns the actor's role. Local users are always owners.
     #[must_use]
     pub fn role(&self) -> &Role {
         match self {
@@ -154,7 +154,7 @@ impl Actor {
         }
     }
 
-    /// IP address of the actor; none for users of this machine.
+    /// Returns the actor's IP address, or `None` for a local user.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         match self {
@@ -163,7 +163,7 @@ impl Actor {
         }
     }
 
-    /// Expiry time of the actor's token.
+    /// Returns when the actor's token expires, if it does.
     pub(crate) fn ends_at(&self) -> Option<Timestamp> {
         match self {
             Self::Local { .. } | Self::Account { .. } => None,
@@ -171,13 +171,13 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor may cause this effect. This is the only policy for operations and properties.
+    /// Checks that the actor may cause `effect`. Operations and properties share this single policy.
     pub(crate) fn authorize(&self, effect: Effect) -> Result<(), OpsError> {
-        // A scoped token reaches only the feeds that an owner has named in its scopes.
+        // A scoped token can only read the feeds that an owner listed in its scopes.
         let may_read = matches!(self.role(), Role::Owner | Role::Program { .. });
         let (is_allowed, refusal) = match effect {
-            Effect::RevealsContent => (may_read, self.denied(text!("message content, which needs an owner"))),
-            Effect::RevealsMetadata => (may_read, self.denied(text!("message metadata, which needs an owner"))),
+            Effect::RevealsContent => (may_read, self.denied(text!("message content, which requires the owner role"))),
+            Effect::RevealsMetadata => (may_read, self.denied(text!("message metadata, which requires the owner role"))),
             Effect::LastingAccess => (self.ends_at().is_none(), OpsError::TokenExpires),
             Effect::FullControl => (
                 *self.role() == Role::Owner && !matches!(self, Self::Token { .. }),
@@ -190,7 +190,7 @@ impl Actor {
         is_allowed.then_some(()).ok_or(refusal)
     }
 
-    /// The error for an actor who may not access `what`.
+    /// Builds an access-denied error for the resource described by `what`.
     pub fn denied(&self, what: Text) -> OpsError {
         OpsError::Denied {
             actor: self.to_string(),
@@ -200,7 +200,7 @@ impl Actor {
 }
 
 impl fmt::Display for Actor {
-    /// Format of the audit log.
+    /// Formats the actor for the audit log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Local { user } => write!(f, "local:{user}"),
@@ -216,7 +216,7 @@ impl Translatable for Role {
             Self::Owner => text!("owner"),
             Self::Host(domain) => text!("administrator of {domain}"),
             Self::ReadOnly => text!("read-only"),
-            Self::GroupAdmin => text!("administrator of groups"),
+            Self::GroupAdmin => text!("group administrator"),
             Self::User => text!("user"),
             Self::Program { scopes, .. } => {
                 let scopes: Vec<_> = scopes.iter().map(Scope::to_string).collect();

@@ -1,6 +1,7 @@
-//! Audit log: all operations by operators, from every interface. An entry is written before the operation starts. The
-//! note that something changed is written in the same transaction as the change, so no change can happen without an
-//! entry. Refused operations are recorded, too.
+//! The audit log, which records administrative operations from every interface, including rejected ones.
+//!
+//! Invariant: no change is committed without an audit entry. The entry is written before the operation starts, and is
+//! marked as having changed data in the same transaction as the change itself.
 
 use std::net::IpAddr;
 
@@ -15,35 +16,35 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ListAuditLog>();
 }
 
-/// Retention times of the audit log and the property history.
+/// Retention periods for the audit log and the property history.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct KeepSettings {
-    /// Older records of administrators' actions are deleted.
-    #[property("audit.retention_days", "The audit log is kept for", range = 1..=36_500)]
+    /// Audit log entries older than this are deleted.
+    #[property("audit.retention_days", "Audit log retention", range = 1..=36_500)]
     #[effects(LastingAccess)]
     #[default(365)]
     pub audit_days: u32,
-    /// Changes to system properties can be undone as long as they are in the history.
-    #[property("properties.history_retention_days", "The history of settings is kept for", range = 1..=36_500)]
+    /// A property change can be undone for as long as it remains in the history.
+    #[property("properties.history_retention_days", "Property history retention", range = 1..=36_500)]
     #[effects(none)]
     #[default(365)]
     pub history_days: u32,
 }
 
-/// Audit log; entries carry the name of this node.
+/// Writes audit log entries, tagged with this node's name.
 #[derive(Clone)]
 pub struct Audit {
     storage: Storage,
     node: String,
 }
 
-/// Writes a line to the server's log. Gets the actor, the name of the operation, and its object.
+/// Callback that writes to the server log, given the actor, the operation name and the target.
 type Log = fn(&Actor, &str, &str);
 
-/// What the audit log says about an operation that is about to start.
+/// The audit details of an operation that is about to run.
 #[derive(Debug, Default)]
 pub struct Entry {
-    /// Replaces the name of the operation.
+    /// Overrides the operation's name.
     name: Option<&'static str>,
     target: String,
     before: Option<String>,
@@ -52,7 +53,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// An entry about this object, such as the address of an account.
+    /// Creates an entry for `target`, such as an account's JID.
     pub fn of(target: impl Into<String>) -> Self {
         Self {
             target: target.into(),
@@ -60,7 +61,7 @@ impl Entry {
         }
     }
 
-    /// Adds the value before the operation.
+    /// Records the value before the operation.
     pub(crate) fn before(self, before: impl Into<Option<String>>) -> Self {
         Self {
             before: before.into(),
@@ -68,7 +69,7 @@ impl Entry {
         }
     }
 
-    /// Adds the requested value.
+    /// Records the requested new value.
     pub fn after(self, after: impl Into<Option<String>>) -> Self {
         Self {
             after: after.into(),
@@ -76,7 +77,7 @@ impl Entry {
         }
     }
 
-    /// Gives the entry another name than that of its operation.
+    /// Records the entry under `name` instead of the operation's name.
     pub fn named(self, name: &'static str) -> Self {
         Self {
             name: Some(name),
@@ -84,7 +85,7 @@ impl Entry {
         }
     }
 
-    /// Also writes a line to the server's log, if the operation succeeds.
+    /// Also writes to the server log if the operation succeeds.
     pub fn logged(self, log: Log) -> Self {
         Self { log: Some(log), ..self }
     }
@@ -104,13 +105,13 @@ pub(crate) fn job(services: &Arc<Services>) -> Job {
 }
 
 impl Audit {
-    /// Audit log in `storage`, written by the node with this name.
+    /// Creates a writer that attributes its entries to the node named `node`.
     #[must_use]
     pub fn new(storage: Storage, node: String) -> Self {
         Self { storage, node }
     }
 
-    /// Runs `work`, and records it under this name with its outcome.
+    /// Runs `work` and records it, with its outcome, under `name`.
     pub(crate) async fn record<T>(
         &self,
         actor: &Actor,
@@ -166,11 +167,11 @@ impl Audit {
         }
         let outcome = outcome.unwrap_or_else(|error| storable(&format!("refused: {error}")));
         if let Err(error) = self.storage.audit().end(id, &outcome).await {
-            tracing::error!(%error, operation, "could not record the outcome of an action: {outcome}");
+            tracing::error!(%error, operation, "failed to record audit outcome: {outcome}");
         }
     }
 
-    /// Writes the entry of a failed login. [`Audit::update_outcome`] can change its outcome later.
+    /// Records a failed login and returns the entry's ID, for use with [`Audit::update_outcome`].
     pub async fn record_failed_login(&self, from: IpAddr, target: &str) -> Result<i64, OpsError> {
         let entry = NewAuditEntry {
             actor: "nobody".to_owned(),
@@ -183,16 +184,15 @@ impl Audit {
         Ok(self.storage.audit().begin(&entry).await?)
     }
 
-    /// Replaces the outcome of an entry that counts several events.
+    /// Replaces the outcome of an entry that aggregates several events.
     pub async fn update_outcome(&self, entry: i64, outcome: &str) -> Result<(), OpsError> {
         Ok(self.storage.audit().update_outcome(entry, outcome).await?)
     }
 
-    /// Deletes entries past their retention time. Returns the numbers of deleted
-    /// audit entries and property changes.
+    /// Deletes records past their retention period. Returns the number of audit entries and property changes deleted.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn forget_old(&self, keep: &KeepSettings) -> Result<(u64, u64), OpsError> {
         let before = |days| self.storage.cutoff_days(days);
@@ -213,56 +213,56 @@ impl Audit {
     }
 }
 
-/// Replaces NUL characters: databases cannot store them, and the text may come from a client.
+/// Replaces NUL characters, which client-supplied text may contain but databases cannot store.
 fn storable(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }
 
-/// List the audit log. Texts match any part of a value, case-sensitively.
+/// List audit log entries. Text filters are case-sensitive substring matches.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListAuditLog {
-    /// Text in the actor.
+    /// Filter by actor.
     #[serde(default)]
     #[arg(long, default_value = "", value_name = "TEXT")]
     pub actor: String,
-    /// Text in the action, such as `account.lock`.
+    /// Filter by action, such as `account.lock`.
     #[serde(default, rename = "act")]
     #[arg(long = "action", default_value = "", value_name = "TEXT")]
     pub operation: String,
-    /// Text in the target.
+    /// Filter by target.
     #[serde(default)]
     #[arg(long, default_value = "", value_name = "TEXT")]
     pub target: String,
-    /// Text in the value before or after, or in the outcome.
+    /// Filter by old value, new value or outcome.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub text: String,
-    /// Only actions on this domain or on an address of it.
+    /// Only actions on this domain or one of its JIDs.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub host: String,
-    /// Earliest time.
+    /// Start of the time range, inclusive.
     #[serde(default, deserialize_with = "read_time")]
     #[arg(long, value_name = "TIME", value_parser = crate::parse_time)]
     pub since: Option<Timestamp>,
-    /// End of the period. Entries of that moment are excluded.
+    /// End of the time range, exclusive.
     #[serde(default, deserialize_with = "read_time")]
     #[arg(long, value_name = "TIME", value_parser = crate::parse_time)]
     pub until: Option<Timestamp>,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of actions, latest first.
+/// A page of audit log entries, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ActPage)]
 pub struct AuditPage {
-    /// The actions.
+    /// Entries on this page.
     #[serde(rename = "acts")]
     pub entries: Vec<AuditEntry>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
@@ -270,26 +270,26 @@ pub struct AuditPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Act)]
 pub struct AuditEntry {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Entry ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
     /// Time of the action.
     pub at: Timestamp,
-    /// Administrator, token or program.
+    /// Administrator, token or process that performed the action.
     pub actor: String,
-    /// IP address, if the request came over a network.
+    /// Client IP address, if the request came over the network.
     pub address: Option<String>,
-    /// Name of the server that handled it.
+    /// Name of the node that handled the request.
     pub node: String,
     /// The action, such as `account.lock`.
     #[serde(rename = "act")]
     pub operation: String,
-    /// The object that it changed or read.
+    /// Object that was changed or read.
     pub target: String,
-    /// The value before, if it is recorded.
+    /// Previous value, if recorded.
     pub before: Option<String>,
-    /// The requested new value, if it is recorded.
+    /// Requested new value, if recorded.
     pub after: Option<String>,
-    /// The outcome. None: the action is still running, or the server stopped before it changed the database.
+    /// Outcome of the action. Null if it is still running, or the node stopped before changing the database.
     pub outcome: Option<String>,
 }
 
@@ -339,7 +339,7 @@ impl AuditEntry {
         }
     }
 
-    /// Whether the outcome is unknown: the operation is in progress, or the server stopped during it.
+    /// Returns whether the outcome is unknown, because the operation is still running or the node stopped partway.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.outcome

@@ -1,11 +1,11 @@
-//! Name, colour and logo of a host on the pages for its users.
+//! Per-host branding (name, color and logo) for user-facing pages.
 
 use std::path::{Path, PathBuf};
 
 use base::settings::{Check, Properties};
 use i18n::StaticText;
 
-/// Most lines of one property.
+/// Maximum number of lines per property.
 const LINES_MAX: usize = 256;
 
 const NAMES: Check = Check {
@@ -14,12 +14,12 @@ const NAMES: Check = Check {
 };
 
 const COLOURS: Check = Check {
-    allowed: StaticText("colours such as #0b57d0"),
+    allowed: StaticText("colors such as #0b57d0"),
     is_allowed: |text| has_only(text, |colour| Colour::parse(colour).is_some()),
 };
 
 const LOGOS: Check = Check {
-    allowed: StaticText("absolute file names that end with .svg, .png or .webp"),
+    allowed: StaticText("absolute paths ending in .svg, .png or .webp"),
     is_allowed: |text| {
         has_only(text, |file| {
             let (file, types) = (Path::new(file), ["svg", "png", "webp"]);
@@ -31,43 +31,43 @@ const LOGOS: Check = Check {
     },
 };
 
-/// Settings of the pages for users. Each has one value for all hosts, and lines `domain=value` for single ones.
+/// Branding properties. Each holds a default for all hosts, plus optional `domain=value` lines that override it.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BrandingSettings {
-    /// Shown on the chat page, on invitations and on the page for users. Empty: the domain. A further line such as
-    /// example.org=Example applies to one host.
-    #[property("branding.name", "Name of your service", text = NAMES, lines)]
+    /// Shown in the web client, on invitations and in the account portal. Defaults to the domain. Add a line such as
+    /// example.org=Example to override it for one host.
+    #[property("branding.name", "Service name", text = NAMES, lines)]
     #[effects(none)]
     pub name: String,
-    /// Colour of buttons and links on the pages for users, such as #0b57d0. It is made darker or lighter where text
-    /// would be hard to read. A further line such as example.org=#0b57d0 applies to one host.
-    #[property("branding.color", "Accent colour", text = COLOURS, lines)]
+    /// Color of buttons and links on user-facing pages, such as #0b57d0. It is darkened or lightened as needed for
+    /// contrast. Add a line such as example.org=#0b57d0 to override it for one host.
+    #[property("branding.color", "Accent color", text = COLOURS, lines)]
     #[effects(none)]
     pub colour: String,
-    /// File with a square picture (SVG, PNG or WebP), at the same place on every server. A further line such as
-    /// example.org=/etc/hearth/logo.svg applies to one host.
+    /// Path to a square SVG, PNG or WebP image. The path must be the same on every node. Add a line such as
+    /// example.org=/etc/hearth/logo.svg to override it for one host.
     #[property("branding.logo", "Logo", text = LOGOS, lines)]
     #[effects(none)]
     pub logo: String,
 }
 
-/// Name, colour and logo of one host.
+/// The resolved branding for one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Branding {
-    /// The name; by default the domain.
+    /// Service name, which defaults to the domain.
     pub name: String,
-    /// The accent colour, if one is set.
+    /// Accent color, if configured.
     pub colour: Option<Colour>,
-    /// File of the logo, if one is set. It may be missing.
+    /// Path to the logo, if configured. The file may not exist.
     pub logo: Option<PathBuf>,
 }
 
-/// A colour in sRGB: red, green and blue.
+/// An sRGB color as `[red, green, blue]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Colour(pub [u8; 3]);
 
 impl BrandingSettings {
-    /// The values for the host with this domain.
+    /// Resolves the branding for a host, preferring its overrides to the defaults.
     #[must_use]
     pub fn of(&self, domain: &str) -> Branding {
         Branding {
@@ -79,7 +79,7 @@ impl BrandingSettings {
 }
 
 impl Colour {
-    /// Parses six hexadecimal digits, with or without a `#` before them.
+    /// Parses six hexadecimal digits with an optional leading `#`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix('#').unwrap_or(text);
@@ -89,7 +89,7 @@ impl Colour {
     }
 }
 
-/// The values in a property, each with its domain if it has one.
+/// Splits a property into `(domain, value)` pairs. The default value has no domain.
 fn entries(text: &str) -> impl Iterator<Item = (Option<&str>, &str)> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| match line.split_once('=') {

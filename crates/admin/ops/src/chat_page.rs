@@ -1,4 +1,4 @@
-//! The chat page: a chat client for browsers, at the address for web clients.
+//! Settings and file lookup for the web client, a browser-based chat client served on the HTTP listeners.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -9,7 +9,7 @@ use transport::PublicUrl;
 
 use crate::branding::{Branding, BrandingSettings};
 
-/// The chat page of this server, for those who link to it or serve it.
+/// Handle used to serve the web client and to link to it.
 #[derive(Clone)]
 pub struct ChatPage {
     parts: Arc<ChatPageParts>,
@@ -17,47 +17,48 @@ pub struct ChatPage {
 
 /// Dependencies of [`ChatPage`].
 pub struct ChatPageParts {
-    /// Directories that may be the npm package converse.js. The first one that is complete is used.
+    /// Directories to search for the converse.js npm package. The first complete one is used.
     pub directories: Vec<PathBuf>,
-    /// Domains of the enabled hosts. They may change at any time.
+    /// Domains of the enabled hosts, updated at runtime.
     pub domains: Arc<ArcSwap<Vec<String>>>,
-    /// Settings. They may change at any time.
+    /// Current property values, updated at runtime.
     pub settings: Arc<ArcSwap<ChatPageSettings>>,
-    /// Beginning of the links.
+    /// Base URL for links.
     pub public_url: Arc<PublicUrl>,
 }
 
-/// Settings of the chat page.
+/// Web client properties.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ChatPageSettings {
-    /// Lets people chat without installing an app. The page is served at /chat on the listeners for web clients.
-    #[property("http.web_client", "Offer a chat page in the browser")]
+    /// Lets users chat in a browser without installing an app. The web client is served at /chat on the HTTP listeners.
+    #[property("http.web_client", "Enable the web client")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
-    /// Names, colours and logos of the hosts.
+    /// Per-host names, colors and logos.
     #[properties]
     pub branding: BrandingSettings,
 }
 
-/// The file of the package that the page loads first.
+/// The package's entry point.
 const MAIN_FILE: &str = "dist/converse.min.js";
 
 impl ChatPage {
-    /// The page with the files in these directories.
+    /// Creates the handle without accessing the file system.
     #[must_use]
     pub fn new(parts: ChatPageParts) -> Self {
         Self { parts: Arc::new(parts) }
     }
 
-    /// Whether the page exists. Its files may be missing nevertheless.
+    /// Returns whether the web client is enabled. Its files may still be missing.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.parts.settings.load().is_enabled
     }
 
-    /// Finds the directory with the npm package converse.js. `None` if it is not installed, or the page is off. The
-    /// package can be installed while the server runs.
+    /// Locates the converse.js package. Returns `None` if it is not installed or the web client is disabled.
+    ///
+    /// The result is not cached, so the package can be installed while the server is running.
     #[crate::boxed]
     pub async fn package(&self) -> Option<PathBuf> {
         if !self.is_enabled() {
@@ -71,32 +72,33 @@ impl ChatPage {
         None
     }
 
-    /// The domain whose users log in on a page at this host name: the name itself if it is served here, otherwise the
-    /// first domain. Empty if there is no domain.
+    /// Returns the login domain for a page requested from the hostname `host`.
+    ///
+    /// This is `host` itself if it is served here, otherwise the first domain, or empty if there are none.
     #[must_use]
     pub fn domain_at(&self, host: &str) -> String {
         let domains = self.parts.domains.load();
-        // Browsers write names with other letters than English ones as ASCII (`xn--…`).
+        // Browsers send internationalized domain names as Punycode (`xn--…`).
         let host = Jid::from_parts(None, host, None).ok();
         let named = host.and_then(|host| domains.iter().find(|domain| *domain == host.domain()));
         named.or(domains.first()).cloned().unwrap_or_default()
     }
 
-    /// Name, colour and logo of a host, for this page and the other pages for its users.
+    /// Returns a host's branding, for the web client and other user-facing pages.
     #[must_use]
     pub fn branding(&self, domain: &str) -> Branding {
         self.parts.settings.load().branding.of(domain)
     }
 
-    /// Address at which the users of a domain reach this server, without a slash at the end. The page is at `/chat`
-    /// below it, and uploaded files are there, too.
+    /// Returns a domain's public base URL, without a trailing slash. Both `/chat` and uploaded files are served under
+    /// it.
     #[must_use]
     pub fn origin(&self, domain: &str) -> String {
         self.parts.public_url.of(domain)
     }
 
-    /// Beginnings of the addresses of uploaded files. At `localhost`, chat clients for the desktop get addresses with
-    /// TLS, and browsers others.
+    /// Returns the origins that upload URLs can have. On `localhost`, desktop clients get HTTPS URLs while browsers get
+    /// plain HTTP.
     #[must_use]
     pub fn upload_origins(&self, domain: &str) -> Vec<String> {
         let mut origins = vec![self.origin(domain), self.parts.public_url.encrypted(domain)];
@@ -158,14 +160,14 @@ mod tests {
     async fn the_first_complete_package_is_used_unless_the_page_is_off() {
         let folder = std::env::temp_dir().join(format!("hearth-chat-page.{}", std::process::id()));
         let (empty, complete) = (folder.join("empty"), folder.join("complete"));
-        std::fs::create_dir_all(&empty).expect("a directory");
-        std::fs::create_dir_all(complete.join("dist")).expect("a directory");
-        std::fs::write(complete.join(MAIN_FILE), "").expect("a file");
+        std::fs::create_dir_all(&empty).expect("failed to create directory");
+        std::fs::create_dir_all(complete.join("dist")).expect("failed to create directory");
+        std::fs::write(complete.join(MAIN_FILE), "").expect("failed to write file");
         let directories = vec![folder.join("missing"), empty.clone(), complete.clone()];
         let found = page(directories.clone(), &[], true).package().await;
         let found_when_off = page(directories, &[], false).package().await;
         let found_without = page(vec![empty], &[], true).package().await;
-        std::fs::remove_dir_all(&folder).expect("the directory is ours");
+        std::fs::remove_dir_all(&folder).expect("failed to remove temporary directory");
         assert_eq!((found, found_when_off, found_without), (Some(complete), None, None));
     }
 }

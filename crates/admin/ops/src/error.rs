@@ -1,4 +1,4 @@
-//! Errors of operations.
+//! The error type shared by all operations.
 
 use cluster::secrets::SealError;
 use std::collections::BTreeMap;
@@ -10,43 +10,43 @@ use storage::StorageError;
 
 use crate::certificates::CertificateRefusal;
 
-/// Error of an operation. Its text tells an operator what is wrong and what to do; see `error_text`.
+/// An operation failure. The messages in `error_text` explain to an administrator what went wrong and how to fix it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpsError {
     /// The actor lacks permission.
     Denied {
-        /// Actor.
+        /// The actor's display name.
         actor: String,
-        /// Object of the operation.
+        /// The resource that access was denied to.
         what: Text,
     },
-    /// Not an account address.
+    /// Not a valid account JID.
     NoAccountAddress(String),
     /// Unknown host.
     NoHost {
         /// Requested domain.
         domain: String,
-        /// Existing hosts.
+        /// Comma-separated list of existing hosts.
         hosts: String,
     },
     /// The host already exists.
     HostExists(String),
     /// The last enabled host cannot be disabled or deleted.
     LastHost(String),
-    /// All owners are accounts of this host.
+    /// Every owner's account is on this host.
     LastOwnerHost(String),
     /// Unknown account.
     NoAccount(Jid),
     /// The account already exists.
     Exists(Jid),
-    /// A source of accounts has the account.
+    /// The account already exists in an authentication backend.
     InSource(Jid),
-    /// Unknown source of accounts.
+    /// Unknown authentication backend.
     NoSource(String),
-    /// An invitation reserves the name for somebody else.
+    /// The name is reserved by an invitation.
     Reserved(Jid),
-    /// The name of a new account is taken. The text does not say by whom.
+    /// The requested account name is taken. The message does not reveal by whom.
     NameTaken,
     /// Unknown, used or expired invitation.
     NoInvitation,
@@ -54,14 +54,14 @@ pub enum OpsError {
     TooManyTries,
     /// Unknown or expired file.
     NoFile,
-    /// The name looks like an existing one.
+    /// The name is confusable with an existing one.
     LooksLike {
         /// Existing account.
         other: Jid,
     },
     /// Unknown chat room.
     NoRoom(Jid),
-    /// Not the address of a chat room.
+    /// Not a valid room JID.
     NoRoomAddress(String),
     /// The chat room already exists.
     RoomExists(Jid),
@@ -77,12 +77,12 @@ pub enum OpsError {
     TooManyLines {
         /// Number of lines.
         count: usize,
-        /// Upper limit.
+        /// Maximum allowed.
         limit: usize,
     },
-    /// The server refuses the change, for the reason in the text.
+    /// The change was rejected for the given reason.
     Refused(Text),
-    /// Unknown offline message.
+    /// Unknown offline or archived message.
     NoMessage,
     /// Unknown backup.
     NoBackup(String),
@@ -90,7 +90,7 @@ pub enum OpsError {
     NoReport,
     /// Unknown device.
     NoDevice,
-    /// Nobody publishes under this name.
+    /// Unknown PubSub node.
     NoPublished(String),
     /// The account has no role.
     NoAdministrator(String),
@@ -102,60 +102,60 @@ pub enum OpsError {
     TokenExists(String),
     /// Not a valid token name.
     TokenName,
-    /// A token cannot create another one that expires later than itself.
+    /// A token cannot create a token that outlives it.
     TokenOutlives,
-    /// A token that expires cannot give rights that last.
+    /// An expiring token cannot grant permanent access.
     TokenExpires,
-    /// The request does not name the administrator that the token acts for.
+    /// The request does not specify an owner for the token.
     TokenWithoutOwner,
     /// Too many tokens.
     TooManyTokens(i64),
-    /// The value of a field is missing or not valid.
+    /// A field is missing or invalid.
     Field(Text),
-    /// A field of a request has a value that is not allowed.
+    /// A request field is well-formed, but its value is not allowed.
     Invalid {
-        /// Name of the field in the REST API. Empty: it is about several.
+        /// Field name in the REST API. Empty if several fields are involved.
         field: &'static str,
-        /// The error, and what to do.
+        /// The problem and how to fix it.
         why: Text,
     },
-    /// A field of a request cannot be read.
+    /// A request field could not be parsed.
     Malformed {
-        /// Name of the field in the REST API.
+        /// Field name in the REST API.
         field: &'static str,
-        /// The error, and what to do.
+        /// The problem and how to fix it.
         why: Text,
     },
-    /// None of several properties was set. Each one with a wrong value has its error.
+    /// A batch of property changes was rejected as a whole. Holds the error for each invalid property.
     Values(BTreeMap<String, OpsError>),
     /// The server already has an administrator.
     AlreadySetUp,
-    /// Wrong set-up token.
+    /// Invalid setup token.
     WrongToken,
-    /// The configuration fixes the value.
+    /// The value is pinned in the configuration.
     Fixed {
         /// Name of the value.
         what: StaticText,
-        /// File and line, variable or flag.
+        /// The file and line, environment variable or flag that sets it.
         by: String,
     },
-    /// Not a domain.
+    /// Not a valid domain.
     NoDomain(String),
-    /// Not a supported database.
+    /// The database URL has an unsupported scheme.
     NoDatabase,
-    /// Wrong code of the second factor.
+    /// Incorrect two-factor authentication code.
     WrongCode,
     /// Too many wrong codes.
     TooManyCodes,
     /// The account has no second factor.
     NoSecondFactor(String),
-    /// Every administrator needs a second factor, and the actor has none.
+    /// Two-factor authentication is mandatory, and the actor has not enrolled.
     SecondFactorRequired,
-    /// Administrators may not use this IP address.
+    /// Administrator access is not allowed from this IP address.
     AddressNotAllowed(std::net::IpAddr),
     /// The account already has a second factor.
     HasSecondFactor,
-    /// Not a valid cursor for a list.
+    /// Invalid pagination cursor.
     BadCursor,
     /// The password is not valid.
     Password(#[from] PasswordError),
@@ -177,90 +177,90 @@ pub enum OpsError {
         /// Allowed values.
         allowed: Text,
     },
-    /// The configuration pins the property.
+    /// The property is pinned in the configuration.
     Pinned {
         /// Name of the property.
         name: &'static str,
-        /// File and line, or variable.
+        /// The file and line, or the environment variable, that pins it.
         by: String,
     },
-    /// The property cannot have a value for one server only.
+    /// The property cannot be set per node.
     ClusterWide(&'static str),
-    /// The database does not support this value. The text has the reason and the remedy.
+    /// The database does not support this value. Holds the reason and the remedy.
     Impossible(Text),
     /// Unknown property change.
     NoChange(i64),
-    /// Only the latest change of a property can be undone.
+    /// Only a property's most recent change can be undone.
     ChangedSince(&'static str),
-    /// The change deletes archived messages that are older than this number of days, and nobody has confirmed it.
+    /// The change would delete archived messages older than this many days, and was not confirmed.
     DeletesMessages(i64),
-    /// The earlier value of a secret is not stored.
+    /// The change cannot be undone because a secret's previous value is not stored.
     SecretChange(&'static str),
-    /// The change would lock out the actor who makes it.
+    /// The change would lock the actor out.
     WouldLockOut(std::net::IpAddr),
-    /// Too many properties in one request. The value is the upper limit.
+    /// Too many properties in one request. Holds the limit.
     TooManyProperties(usize),
     /// The operation needs a running server.
     NoServer,
-    /// Unknown server.
+    /// Unknown node.
     NoNode(String),
-    /// Several servers have this name.
+    /// Several nodes have this name.
     AmbiguousNode {
-        /// Name of the servers.
+        /// The shared name.
         name: String,
-        /// Their node IDs.
+        /// Comma-separated IDs of the matching nodes.
         numbers: String,
     },
-    /// The setting was changed, but this server has not followed before the timeout.
+    /// The property was changed, but this node did not join or leave the cluster in time.
     ClusterTimeout {
-        /// New setting.
+        /// Whether clustering was enabled or disabled.
         is_on: bool,
         /// Timeout in seconds.
         secs: u64,
         /// Reason, if known.
         why: Text,
     },
-    /// Another server does not answer.
+    /// A peer did not respond.
     NoAnswer {
         /// Node ID.
         node: u64,
         /// Node name, or the ID if the name is unavailable.
         name: String,
-        /// Reason.
+        /// The underlying error.
         why: Text,
     },
-    /// The server cannot be drained.
+    /// The node cannot be drained.
     NotDrained {
-        /// Name of the server.
+        /// Node name.
         name: String,
-        /// Reason.
+        /// The underlying error.
         why: Text,
     },
-    /// The server may still be running, so it cannot be removed.
+    /// The node cannot be removed because it may still be running.
     StillRunning {
-        /// Name of the server.
+        /// Node name.
         name: String,
         /// Evidence that it is running.
         why: Text,
     },
     /// Unknown cache.
     NoCache(String),
-    /// The cache must not be cleared.
+    /// The cache cannot be cleared.
     NotCleared {
         /// Name of the cache.
         name: String,
-        /// Reason.
+        /// The restriction or error that prevented it.
         why: Text,
     },
-    /// A secret in the database cannot be encrypted or decrypted. The text has the reason and the remedy.
+    /// A stored secret could not be encrypted or decrypted. Holds the reason and the remedy.
     Sealed(Text),
-    /// The placeholder for a hidden secret was sent as its value.
+    /// The placeholder for a redacted secret was submitted as its value.
     Placeholder(&'static str),
     /// The property has no value to encrypt.
     NothingToSeal(&'static str),
-    /// The certificate was refused.
+    /// The certificate was rejected.
     Certificate(CertificateRefusal),
-    /// Not a session address.
+    /// Not a valid full JID.
     NoSessionAddress(String),
     /// Unknown session.
     NoSession(Jid),
@@ -268,17 +268,17 @@ pub enum OpsError {
     NoIntegration(String),
     /// The token lacks this scope.
     NoScope(String),
-    /// Events have expired unread. The value is the cursor of the last one.
+    /// Events expired before they were read. Holds the last expired event's cursor.
     EventsExpired(i64),
-    /// The server or the recipient has refused a message.
+    /// The server or the recipient rejected the message.
     NotSent(Text),
     /// It is not known yet whether a message was sent.
     InDoubt,
     /// Nothing was done, but a later attempt may succeed.
     TryLater(Text),
-    /// A program sends too many requests.
+    /// The API client exceeded its rate limit.
     TooFast,
-    /// The database failed.
+    /// A database error.
     Storage(#[from] StorageError),
 }
 
@@ -292,7 +292,7 @@ impl From<crate::Denial> for OpsError {
 }
 
 impl OpsError {
-    /// A node did not respond. [`Services::call`](crate::Services::call) fills in its name.
+    /// Creates the error for a node that did not respond. [`Services::call`](crate::Services::call) fills in its name.
     #[must_use]
     pub fn no_answer(node: u64, why: Text) -> Self {
         Self::NoAnswer {
@@ -302,7 +302,7 @@ impl OpsError {
         }
     }
 
-    /// Error for an unknown host. It names `hosts`, those that the actor may know.
+    /// Creates the error for an unknown host. The message lists `hosts`, so pass only those visible to the actor.
     pub fn no_host(domain: &str, hosts: impl Iterator<Item = String>) -> Self {
         Self::NoHost {
             domain: domain.to_owned(),
@@ -310,12 +310,11 @@ impl OpsError {
         }
     }
 
-    /// Error for a value that is not allowed in this field of a request.
     pub(crate) fn invalid(field: &'static str, why: Text) -> Self {
         Self::Invalid { field, why }
     }
 
-    /// Of the errors of several properties, the first one. Otherwise this error.
+    /// Returns the first error from a batch of property errors. Any other error is returned unchanged.
     pub fn first(self) -> Self {
         match &self {
             Self::Values(wrong) => wrong.values().next().cloned().unwrap_or(self),
@@ -323,7 +322,7 @@ impl OpsError {
         }
     }
 
-    /// Whether the database is not available. `false` if it refused the request itself.
+    /// Returns whether the database is unavailable, as opposed to having rejected this particular request.
     #[must_use]
     pub fn is_unavailable(&self) -> bool {
         let is_refusal = |error: &StorageError| matches!(error, StorageError::Nul | StorageError::TooLarge { .. });

@@ -1,4 +1,4 @@
-//! Sentences of all errors of operations.
+//! Translatable messages for `OpsError`.
 
 use i18n::{Text, Translatable, quoted, text};
 
@@ -7,7 +7,7 @@ use crate::OpsError;
 impl Translatable for OpsError {
     fn text(&self) -> Text {
         match self {
-            Self::Denied { actor, what } => text!("{actor} may not do this on {what}"),
+            Self::Denied { actor, what } => text!("{actor} does not have permission to do this on {what}"),
             Self::Invalid { why, .. } | Self::Malformed { why, .. } => why.clone(),
             Self::Values(wrong) => {
                 let mut errors: Vec<_> = wrong.values().map(ToString::to_string).collect();
@@ -16,54 +16,55 @@ impl Translatable for OpsError {
             }
             Self::NoAccountAddress(address) => address_problem(address),
             Self::NoHost { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
-            Self::HostExists(domain) => text!("{domain} is a host of this server already"),
+            Self::HostExists(domain) => text!("{domain} is already a host on this server"),
             Self::LastHost(domain) => {
                 text!("{domain} is the only enabled host: add or enable another one first")
             }
             Self::LastOwnerHost(domain) => {
                 text!("all owners have their accounts on {domain}: first make an account on another host an owner")
             }
-            Self::NoAccount(account) => text!("there is no account {account}"),
+            Self::NoAccount(account) => text!("account {account} not found"),
             Self::Exists(account) => text!("the account {account} already exists"),
             Self::InSource(account) => {
-                text!("{account} comes from a source of accounts: the user logs in with the password stored there")
+                text!("{account} is managed by an authentication backend: the user logs in with the password stored \
+                     there")
             }
-            Self::NoSource(name) => text!("this host has no source of accounts with the name {name}"),
+            Self::NoSource(name) => text!("this host has no authentication backend named {name}"),
             Self::Reserved(account) => {
-                text!("an invitation reserves {account} for somebody else: revoke the invitation first")
+                text!("{account} is reserved by an invitation: revoke the invitation first")
             }
             Self::NameTaken => text!("this name is taken: choose another one"),
             Self::NoInvitation => text!("this invitation is not valid: it was used, has expired, or was revoked"),
-            Self::TooManyTries => text!("too many attempts from your address: try again later"),
-            Self::NoFile => text!("there is no such file: it may have expired"),
+            Self::TooManyTries => text!("too many attempts from your IP address: try again later"),
+            Self::NoFile => text!("file not found: it may have expired"),
             Self::LooksLike { other } => text!(
-                "this name looks like the existing account {other}: choose another name, or allow names that look alike"
+                "this name looks like the existing account {other}: choose another name, or allow look-alike names"
             ),
-            Self::NoRoom(room) => text!("there is no chat room {room}"),
+            Self::NoRoom(room) => text!("chat room {room} not found"),
             Self::NoRoomAddress(address) => text!(
-                "{address} is not the address of a chat room: it must look like name@conference.example.org",
+                "{address} is not a valid room JID: it must look like name@conference.example.org",
                 address = quoted(address)
             ),
             Self::RoomExists(room) => text!("the chat room {room} already exists"),
-            Self::NoGroup(group) => text!("there is no group {group}"),
+            Self::NoGroup(group) => text!("group {group} not found"),
             Self::GroupExists(group) => text!("the group {group} already exists"),
             Self::BadGroupName => text!(
                 "a group name must not be empty or only dots, begin or end with a space, or contain control characters"
             ),
             Self::NoMember(account) => text!("{account} is not a member of this group"),
-            Self::TooManyLines { count, limit } => text!("{count} lines are too many: add at most {limit} at a time"),
+            Self::TooManyLines { count, limit } => text!("too many lines ({count}): add at most {limit} at a time"),
             Self::Refused(why) | Self::Field(why) | Self::Record(why) | Self::Impossible(why) | Self::Sealed(why) => {
                 why.clone()
             }
-            Self::NoMessage => text!("there is no offline message with this number"),
-            Self::NoPublished(name) => text!("nothing is published as {name}"),
-            Self::NoBackup(name) => text!("there is no backup {name}; it may have been deleted"),
-            Self::NoReport => text!("there is no such report; somebody may have dismissed it"),
-            Self::NoDevice => text!("the account has no such device; it may be logged out already"),
+            Self::NoMessage => text!("message not found"),
+            Self::NoPublished(name) => text!("PubSub node {name} not found"),
+            Self::NoBackup(name) => text!("backup {name} not found; it may have been deleted"),
+            Self::NoReport => text!("report not found; it may have been dismissed"),
+            Self::NoDevice => text!("device not found; it may already be logged out"),
             Self::NoAdministrator(account) => text!("{account} is not an administrator"),
             Self::LastOwner(account) => text!("{account} is the only owner: make another account an owner first"),
-            Self::NoIntegration(name) => text!("there is nothing with the name {name}"),
-            Self::NoScope(scope) => text!("this needs a token with the scope {scope}"),
+            Self::NoIntegration(name) => text!("integration {name} not found"),
+            Self::NoScope(scope) => text!("this requires a token with the scope {scope}"),
             Self::EventsExpired(cursor) => {
                 text!(
                     "events expired before they were read: to continue without them, use after={cursor}",
@@ -71,11 +72,11 @@ impl Translatable for OpsError {
                 )
             }
             Self::NotSent(why) | Self::TryLater(why) => why.clone(),
-            Self::InDoubt => text!("the message may still be sent: repeat the request with the same idempotency key"),
-            Self::TooFast => text!("there are too many requests: try again in a second"),
-            Self::NoToken(name) => text!("there is no token {name}"),
+            Self::InDoubt => text!("the message may still be sent: retry the request with the same idempotency key"),
+            Self::TooFast => text!("too many requests: try again in a second"),
+            Self::NoToken(name) => text!("token {name} not found"),
             Self::TokenExists(name) => text!("the token {name} already exists"),
-            Self::TokenName => text!("a token name has 1 to 64 characters: letters a to z, digits, and - _ ."),
+            Self::TokenName => text!("a token name must be 1 to 64 characters long: letters a to z, digits, and - _ ."),
             Self::TokenOutlives => {
                 text!(
                     "a token cannot create another token that expires later than it does: log in to the console \
@@ -83,129 +84,131 @@ impl Translatable for OpsError {
                 )
             }
             Self::TokenExpires => {
-                text!("an expiring token cannot grant permanent rights: log in to the console to do this")
+                text!("an expiring token cannot grant permanent access: log in to the console to do this")
             }
-            Self::TokenWithoutOwner => text!("name the administrator that the token acts for"),
+            Self::TokenWithoutOwner => text!("specify the administrator who will own the token"),
             Self::TooManyTokens(count) => text!("there are already {count} tokens: revoke any that are not in use"),
             Self::AlreadySetUp => text!("this server already has an administrator"),
             Self::WrongToken => {
-                text!("wrong token: copy it from the server's terminal; a restart of the server prints a new one")
+                text!("invalid setup token: copy it from the server's terminal, or restart the server to print a new \
+                     one")
             }
             Self::Fixed { what, by } => text!("{what} is set by {by}: change it there"),
             Self::NoDomain(domain) => text!(
-                "{domain} is not a domain: it must look like example.org, or be localhost",
+                "{domain} is not a valid domain: it must look like example.org, or be localhost",
                 domain = quoted(domain)
             ),
             Self::NoDatabase => {
-                text!("this database is not supported: the address must begin with sqlite:, postgres:// or mysql://")
+                text!("unsupported database: the URL must begin with sqlite:, postgres:// or mysql://")
             }
             Self::WrongCode => {
                 text!(
-                    "this code is wrong: check that the clocks of the app and the server differ by no more than \
-                     30 seconds"
+                    "incorrect code: check that the app's clock is within 30 seconds of the server's"
                 )
             }
-            Self::TooManyCodes => text!("too many wrong codes: try again in 15 minutes"),
-            Self::NoSecondFactor(account) => text!("{account} has no second factor"),
+            Self::TooManyCodes => text!("too many incorrect codes: try again in 15 minutes"),
+            Self::NoSecondFactor(account) => text!("{account} has not set up two-factor authentication"),
             Self::SecondFactorRequired => {
-                text!("every administrator needs a second factor here: log in to the console and set it up first")
+                text!("two-factor authentication is required for administrators: log in to the console and set it up \
+                     first")
             }
             Self::AddressNotAllowed(address) => {
                 text!(
-                    "administrator access is not allowed from your address {address} (see the property \
+                    "administrator access is not allowed from your IP address {address} (see the property \
                      console.allowed)"
                 )
             }
-            Self::HasSecondFactor => text!("a second factor is already set up: remove it first"),
-            Self::BadCursor => text!("this place in the list is not valid: start again at the first page"),
+            Self::HasSecondFactor => text!("two-factor authentication is already set up: remove it first"),
+            Self::BadCursor => text!("invalid pagination cursor: start again from the first page"),
             Self::Password(error) => error.text(),
-            Self::NoProperty { name, nearest: None } => text!("there is no property {name}"),
+            Self::NoProperty { name, nearest: None } => text!("unknown property {name}"),
             Self::NoProperty {
                 name,
                 nearest: Some(nearest),
-            } => text!("there is no property {name}; did you mean {nearest}?"),
+            } => text!("unknown property {name}; did you mean {nearest}?"),
             Self::BadValue { name, value, allowed } => text!(
                 "{name} = {value} is not allowed (expected: {allowed})",
                 value = quoted(value)
             ),
             Self::Pinned { name, by } => text!("{name} is pinned by {by}: change it there"),
             Self::ClusterWide(name) => {
-                text!("{name} applies to all servers that share the database: it cannot be set for one of them")
+                text!("{name} applies to all nodes that share the database: it cannot be set per node")
             }
             Self::NoChange(number) => {
-                text!("there is no property change with the number {number}: it may have been deleted")
+                text!("property change {number} not found: it may have been deleted")
             }
             Self::ChangedSince(name) => {
-                text!("{name} has been changed since: undo the later change first, or set the value by hand")
+                text!("{name} has since been changed again: undo the later change first, or set the value manually")
             }
             Self::DeletesMessages(days) => text!(
-                "this deletes archived messages permanently, within an hour: their maximum age in days becomes {days}"
+                "this permanently deletes archived messages within an hour: the retention period in days will be \
+                 {days}"
             ),
             Self::SecretChange(name) => {
-                text!("{name} is a secret, and its earlier value is not stored: set it by hand")
+                text!("{name} is a secret, so its previous value is not stored: set it manually")
             }
             Self::WouldLockOut(address) => {
-                text!("this would lock you out: your address {address} is in none of these networks")
+                text!("this would lock you out: your IP address {address} is not in any of these networks")
             }
-            Self::TooManyProperties(max) => text!("there are more than {max} properties in one request"),
-            Self::NoServer => text!("no server runs on this data directory"),
-            Self::NoNode(node) => text!("no server that shares this database has the number or name {node}"),
+            Self::TooManyProperties(max) => text!("a request can set at most {max} properties"),
+            Self::NoServer => text!("no server is running on this data directory"),
+            Self::NoNode(node) => text!("no node with the ID or name {node} is registered in this database"),
             Self::AmbiguousNode { name, numbers } => {
-                text!("several servers are called {name}: use the number instead, one of {numbers}")
+                text!("several nodes are named {name}: use one of their IDs instead ({numbers})")
             }
             Self::ClusterTimeout { is_on: true, secs, why } => {
-                text!("clustering is on, but this server has not joined the cluster within {secs} s: {why}")
+                text!("clustering is enabled, but this node did not join the cluster within {secs} s: {why}")
             }
             Self::ClusterTimeout {
                 is_on: false,
                 secs,
                 why,
             } => {
-                text!("clustering is off, but this server has not left the cluster within {secs} s: {why}")
+                text!("clustering is disabled, but this node did not leave the cluster within {secs} s: {why}")
             }
-            Self::NoAnswer { name, why, .. } => text!("server {node} does not answer: {why}", node = name),
+            Self::NoAnswer { name, why, .. } => text!("node {node} is not responding: {why}", node = name),
             Self::NotDrained { name, why } => text!("{name} cannot be drained: {why}"),
             Self::StillRunning { name, why } => text!("{name} cannot be removed: {why}"),
-            Self::NoCache(name) => text!("there is no cache {name}"),
+            Self::NoCache(name) => text!("cache {name} not found"),
             Self::NotCleared { name, why } => text!("{name} cannot be cleared: {why}"),
             Self::Placeholder(name) => {
-                text!("this is only the placeholder for the hidden value of {name}: type the value itself")
+                text!("this is the placeholder for the redacted value of {name}: enter the actual value")
             }
             Self::NothingToSeal(name) => text!("{name} is not set, so there is nothing to encrypt: set it first"),
             Self::Certificate(refusal) => refusal.why.clone(),
             Self::NoSessionAddress(address) => text!(
-                "{address} is not a session address: it must look like user@host/resource",
+                "{address} is not a full JID: it must look like user@host/resource",
                 address = quoted(address)
             ),
-            Self::NoSession(session) => text!("there is no session {session}"),
+            Self::NoSession(session) => text!("session {session} not found"),
             Self::Storage(error) => error.text(),
         }
     }
 }
 
-/// Says what is wrong with the address of an account.
+/// Explains why `address` is not a valid account JID.
 fn address_problem(address: &str) -> Text {
     let parts = address.split_once('@');
     let address = quoted(address);
     let Some((name, rest)) = parts else {
-        return text!("{address} is not an account address: it must look like user@host");
+        return text!("{address} is not a valid chat address: it must look like user@host");
     };
     if name.is_empty() {
         return text!("{address} has no name before the @");
     }
     if name.contains(char::is_whitespace) || rest.contains(char::is_whitespace) {
-        return text!("{address} contains a space, which an address cannot have");
+        return text!("{address} must not contain spaces");
     }
     if let Some(character) = name.chars().find(|character| FORBIDDEN.contains(character)) {
-        return text!("the name in {address} contains the character {character}, which a name cannot have");
+        return text!("the name in {address} must not contain the character {character}");
     }
     if rest.contains('/') {
-        return text!("{address} is the address of a session: leave out the part after the host");
+        return text!("{address} refers to a session: remove the part after the host");
     }
-    text!("{address} is not an account address: it must look like user@host")
+    text!("{address} is not a valid chat address: it must look like user@host")
 }
 
-/// Characters that a localpart cannot have (RFC 7622 §3.3.1).
+/// Characters that are not allowed in a localpart (RFC 7622 §3.3.1).
 const FORBIDDEN: [char; 7] = ['"', '&', '\'', '/', ':', '<', '>'];
 
 i18n::impl_display!(OpsError);

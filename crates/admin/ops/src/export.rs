@@ -1,20 +1,21 @@
-//! What PubSub node exports and XEP-0227 account exports have in common.
+//! Helpers shared by PubSub node exports and XEP-0227 account exports.
 
 use i18n::StaticText;
 use protocol::{Element, ns, stream::tree};
 use storage::{ItemStart, PubsubItem, PubsubNode, Storage, StorageError};
 
-/// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for
-/// PEP data and offline messages of one account.
+/// Maximum document size, not counting an export's message archive.
+///
+/// This exceeds one account's default quotas for PEP data and offline messages.
 pub const PORTABLE_MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// Items read from the database at a time.
+/// Items fetched per database query.
 const ITEMS_AT_ONCE: u32 = 50;
 
-/// Reads all items of a node, the oldest first. `bytes` grows by their size, up to [`PORTABLE_MAX_BYTES`].
+/// Reads all items in a PubSub node, oldest first, and adds their size to `bytes`.
 ///
 /// # Errors
-/// If they are larger, or the database fails.
+/// Fails if `bytes` exceeds [`PORTABLE_MAX_BYTES`], or on a database error.
 #[crate::boxed]
 pub async fn published_items(
     storage: &Storage,
@@ -37,7 +38,7 @@ pub async fn published_items(
     }
 }
 
-/// Items as a client gets them (XEP-0060 §6.5.2).
+/// Builds the `<items/>` element that a client would receive (XEP-0060 §6.5.2).
 #[must_use]
 pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
     let items = items.iter().map(|item| {
@@ -51,7 +52,7 @@ pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
         .children_from(items)
 }
 
-/// The error for data that is larger than a document may be.
+/// Returns the error for exceeding the document size limit.
 #[must_use]
 pub fn too_large() -> StorageError {
     StorageError::TooLarge {

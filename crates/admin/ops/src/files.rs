@@ -1,4 +1,4 @@
-//! Uploaded files (XEP-0363), for administrators.
+//! Listing and deleting uploaded files (XEP-0363).
 
 use storage::{FileFilter, StoredFile};
 
@@ -9,48 +9,48 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<DeleteFile>();
 }
 
-/// List the uploaded files of one host, the largest first.
+/// List a host's uploaded files, largest first.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListFiles {
-    /// The host. Default: the first one that the token may access.
+    /// Domain of the host. Defaults to the first host that the token can access.
     pub host: Option<String>,
-    /// Bare JID of an account, to list only its files.
+    /// Only files uploaded by this bare JID.
     #[serde(default)]
     pub owner: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of files, the largest first.
+/// A page of files, largest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FilePage {
-    /// Number of all files of the host.
+    /// Total number of files on the host.
     pub total: u64,
-    /// Size of all files of the host, in bytes.
+    /// Total size of the host's files, in bytes.
     pub total_bytes: u64,
-    /// The files.
+    /// Files on this page.
     pub files: Vec<File>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
 /// An uploaded file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct File {
-    /// ID for deleting it. It is no part of the file's address.
+    /// ID used to delete the file. It does not appear in the download URL.
     pub id: String,
-    /// The account that uploaded it.
+    /// Bare JID of the uploader.
     pub owner: String,
-    /// Name.
+    /// File name.
     pub name: String,
     /// Media type.
     pub media_type: String,
     /// Size in bytes.
     pub bytes: u64,
-    /// Time of the upload.
+    /// When the file was uploaded.
     pub created_at: Timestamp,
-    /// Time when the server deletes it.
+    /// When the file will be deleted.
     pub expires_at: Timestamp,
 }
 
@@ -69,18 +69,17 @@ impl Operation for ListFiles {
             address => {
                 let (jid, local) = account_address(address)?;
                 let found = cx.storage.accounts().find(host, &local).await?;
-                Some(
-                    found
-                        .filter(|_| jid.domain() == domain)
-                        .ok_or(OpsError::NoAccount(jid))?
-                        .id,
-                )
+                match found {
+                    Some(account) if jid.domain() == domain => Some(account.id),
+                    _ => return Err(OpsError::NoAccount(jid)),
+                }
             }
         };
         let after = match self.page.after.as_str() {
             "" => None,
             cursor => Some(parse_cursor(cx, cursor).await?),
         };
+
         let mut files = cx
             .storage
             .files()
@@ -96,17 +95,19 @@ impl Operation for ListFiles {
     }
 }
 
-/// Size and id of the file after which a page begins. If it is gone, the page begins with all files of its size.
+/// Parses a cursor into the size and ID of the previous page's last file.
+///
+/// If that file has been deleted, the next page starts at the first file of the same size.
 async fn parse_cursor(cx: Call<'_>, cursor: &str) -> Result<(u64, String), OpsError> {
     let (bytes, handle) = cursor.split_once('.').ok_or(OpsError::BadCursor)?;
     let bytes = bytes.parse().map_err(|_| OpsError::BadCursor)?;
     Ok((bytes, cx.storage.files().id_of(handle).await?.unwrap_or_default()))
 }
 
-/// Delete a file. Nobody can download it from now on.
+/// Delete an uploaded file so that it can no longer be downloaded.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DeleteFile {
-    /// ID from the list, or from the file's address.
+    /// File ID, either as listed or from the download URL.
     pub id: String,
 }
 
@@ -118,7 +119,7 @@ impl Operation for DeleteFile {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        // The attempt may fail, and then the entry must not have the file's address.
+        // Record the handle rather than the given ID, which would leak the download URL if the deletion failed.
         let file = self.find(cx).await.map(File::from);
         Some(
             file.map(|file| Entry::of(file.id).before(file.owner))
@@ -140,7 +141,7 @@ impl Operation for DeleteFile {
 
 impl Command for DeleteFile {
     fn print(&self, (): &()) -> Printout {
-        "the file is deleted".into()
+        "file deleted".into()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Hosts: the XMPP domains of this server. They can be added, disabled and deleted while it runs.
+//! Virtual hosts: the XMPP domains that this server serves. They can be added, disabled and deleted at runtime.
 
 use storage::{HostChange, StrangerPolicy};
 
@@ -22,13 +22,12 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<SetHostStrangerPolicy>();
 }
 
-/// Number of days that statistics are kept: three years.
+/// Retention period for statistics, in days (three years).
 pub const STATISTICS_DAYS_MAX: u32 = 1_096;
-/// Length of a day.
-/// Default number of days in statistics.
+/// Number of days of statistics shown by default.
 const STATISTICS_DAYS: u32 = 30;
 
-/// List the domains of the hosts that the actor may access. The default host comes first.
+/// List the host domains that the actor can access, with the default host first.
 #[derive(Debug, Default)]
 pub struct ListDomains;
 
@@ -43,28 +42,28 @@ impl Operation for ListDomains {
     }
 }
 
-/// List the domains that are served, and those that are disabled.
+/// List virtual hosts, including disabled ones.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListHosts {}
 
-/// All hosts that the token may access. The first one is the default host.
+/// The virtual hosts that the token can access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostList {
-    /// The hosts.
+    /// Hosts, with the default host first.
     pub hosts: Vec<Host>,
 }
 
-/// A domain served here.
+/// A virtual host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Host {
-    /// The domain.
+    /// The host's XMPP domain.
     #[schema(example = "example.org")]
     pub domain: String,
     /// Number of accounts.
     pub accounts: u64,
-    /// Time when it was disabled. None: it is enabled.
+    /// When the host was disabled. Null if it is enabled.
     pub disabled_at: Option<Timestamp>,
-    /// Its policy for the messages of strangers.
+    /// The host's policy for messages from strangers.
     #[serde(skip)]
     pub strangers: StrangerPolicy,
 }
@@ -101,7 +100,7 @@ impl Command for ListHosts {
     }
 }
 
-/// Add a domain; all running servers serve it within seconds.
+/// Add a virtual host. All running nodes start serving it within seconds.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct AddHost {
     /// Domain, such as chat.example.org.
@@ -119,7 +118,7 @@ impl Operation for AddHost {
     type Output = Host;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was added")))
+        Some(Entry::of(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "host added")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Host, OpsError> {
@@ -139,11 +138,11 @@ impl Operation for AddHost {
 
 impl Command for AddHost {
     fn print(&self, _: &Host) -> Printout {
-        format!("{} is served", self.domain).into()
+        format!("now serving {}", self.domain).into()
     }
 }
 
-/// Stop serving a domain: its sessions end and nobody can log in. Its accounts stay.
+/// Disable a virtual host, closing its sessions and blocking logins. Its accounts are kept.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DisableHost {
     /// Domain, such as example.org.
@@ -159,7 +158,7 @@ impl Operation for DisableHost {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was disabled")))
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host disabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -173,7 +172,7 @@ impl Command for DisableHost {
     }
 }
 
-/// Serve a disabled domain again.
+/// Re-enable a disabled virtual host.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct EnableHost {
     /// Domain, such as example.org.
@@ -189,7 +188,7 @@ impl Operation for EnableHost {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was enabled")))
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host enabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -204,20 +203,20 @@ impl Operation for EnableHost {
 
 impl Command for EnableHost {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is served again", self.host).into()
+        format!("serving {} again", self.host).into()
     }
 }
 
-/// Delete a host with its groups, accounts and all their data. This cannot be undone.
+/// Delete a virtual host with its groups, accounts and all their data. This cannot be undone.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteHost {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
-    /// The host's name, repeated.
+    /// The host's domain again, to confirm the deletion.
     pub confirm: Option<String>,
 }
 
-/// Number of objects deleted with a host.
+/// Counts of the objects deleted along with a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedHost {
     /// Number of deleted accounts.
@@ -234,7 +233,7 @@ impl Operation for DeleteHost {
     type Output = DeletedHost;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was deleted")))
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host deleted")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedHost, OpsError> {
@@ -246,12 +245,13 @@ impl Operation for DeleteHost {
             ));
         }
         crate::compliance::require_no_hold(cx, cx.host(host).await?).await?;
+
         let id = outcome(cx, host, cx.storage.hosts().begin_deletion(host).await?).await?;
-        // The contacts of its accounts at other hosts are notified.
+        // Notify contacts on other hosts.
         cx.sessions.announce_host_deletion(id, host).await;
         let deleted = outcome(cx, host, cx.storage.hosts().delete(host).await?).await?;
         if let Err(error) = crate::sources::remove_all(cx, host).await {
-            tracing::warn!(host, %error, "could not remove the sources of a deleted host; `hearth auth-backend remove` does it");
+            tracing::warn!(host, %error, "failed to remove the deleted host's authentication backends; use `hearth auth-backend remove`");
         }
         Ok(DeletedHost {
             accounts: deleted.accounts,
@@ -265,7 +265,7 @@ impl Operation for DeleteHost {
 }
 
 impl DeletedHost {
-    /// The numbers in words.
+    /// Formats the counts, as in "2 accounts and 1 group".
     #[must_use]
     pub fn counts(&self) -> String {
         let accounts = counted(self.accounts, "account", "accounts");
@@ -282,24 +282,24 @@ async fn outcome<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result
     }
 }
 
-/// Show how many people used a domain on each day.
+/// Show daily usage statistics for a host.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowStatistics {
     /// Domain, such as example.org.
     pub host: String,
-    /// Number of days, today included: 1 to 1,096. Default: 30.
+    /// Number of days to show, including today: 1 to 1,096. Default: 30.
     #[arg(long)]
     pub days: Option<u32>,
 }
 
-/// Use of a host, the oldest day first. Days on which no server ran are missing.
+/// A host's daily usage statistics. Days on which no node was running are omitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostStatistics {
-    /// The days.
+    /// One entry per day, oldest first.
     pub days: Vec<HostDay>,
 }
 
-/// Use of a host on one day, in UTC. The servers write it once an hour.
+/// A host's usage on one UTC day. Updated hourly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostDay {
     /// Start of the day.
@@ -308,9 +308,9 @@ pub struct HostDay {
     pub active_accounts: u64,
     /// New accounts.
     pub new_accounts: u64,
-    /// Messages that users of the host sent.
+    /// Messages sent by the host's users.
     pub messages: u64,
-    /// Highest number of client sessions at the same time.
+    /// Peak number of concurrent client sessions.
     pub sessions: u64,
 }
 
@@ -358,10 +358,10 @@ impl Command for ShowStatistics {
     }
 }
 
-/// Show how long the archives of a host's accounts keep messages.
+/// Show a host's default archive retention limits.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowHostArchiveLimits {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
 }
 
@@ -378,12 +378,12 @@ impl Operation for ShowHostArchiveLimits {
     }
 }
 
-/// Set how long the archives of a host's accounts keep messages. An account may have limits of its own.
+/// Set a host's default archive retention limits. Individual accounts can override them.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetHostArchiveLimits {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
-    /// The limits.
+    /// New retention limits.
     pub body: ArchiveLimits,
 }
 
@@ -408,10 +408,10 @@ impl Operation for SetHostArchiveLimits {
     }
 }
 
-/// Show the policy of a host for the messages of strangers.
+/// Show a host's policy for messages from strangers.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowHostStrangerPolicy {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
 }
 
@@ -430,12 +430,12 @@ impl Operation for ShowHostStrangerPolicy {
     }
 }
 
-/// Set the policy of a host. It applies to the accounts that have none of their own.
+/// Set a host's policy for messages from strangers. Individual accounts can override it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetHostStrangerPolicy {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
-    /// The policy.
+    /// New policy.
     pub body: PolicyName,
 }
 

@@ -1,17 +1,9 @@
-//! Operations for administrators. Each one is declared once, as a type that implements [`Operation`]. The console, the
-//! REST API, the command line and ad-hoc commands all run it with [`Services::call`].
+//! Administrative operations.
 //!
-//! `crates/admin/README.md` shows how to add one.
+//! Each operation is declared once, as a request type that implements [`Operation`]. The admin console, REST API, CLI
+//! and ad-hoc commands all run it through [`Services::call`], which handles authorization and auditing.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | what an operation is; the check of its role, and its entry in the audit log | `operation/` |
-//! | actors and their roles | `actor` |
-//! | hosts and accounts by their addresses | `lookup` |
-//! | the parts of the server that operations work on | `services` |
-//! | the state of crates that declare their own operations | `subsystems` |
-//! | errors; their sentences | `error`; `error_text` |
-//! | the operations of one subject | the public module of this subject |
+//! The public modules group the operations by subject. See `crates/admin/README.md` for how to add one.
 
 pub mod abuse;
 pub mod access;
@@ -45,7 +37,7 @@ mod operation;
 mod services;
 mod subsystems;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 use protocol::xep::Xep;
 
@@ -68,10 +60,10 @@ pub use subsystems::{Subsystem, Subsystems};
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
 
-/// XEPs about operations.
+/// XEPs implemented by this crate.
 pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];
 
-/// Shows a table this crate's operations that have a route.
+/// Registers every operation in this crate that has a REST route.
 pub fn declare(table: &mut impl Table) {
     abuse::declare(table);
     access::declare(table);

@@ -1,11 +1,11 @@
-//! Hosts and accounts by their addresses.
+//! Host and account lookup with access checks, plus JID parsing helpers.
 
 use protocol::Jid;
 use storage::{Account, Host, HostId, Storage, StorageError};
 
 use crate::{Role, operation::prelude::*};
 
-/// An account with its address.
+/// A stored account together with its JID.
 pub struct FoundAccount {
     /// Bare JID.
     pub jid: Jid,
@@ -14,7 +14,7 @@ pub struct FoundAccount {
 }
 
 impl Call<'_> {
-    /// Finds a host whose data the actor may access.
+    /// Looks up a host, checking that the actor can access it.
     pub async fn host(self, domain: &str) -> Result<HostId, OpsError> {
         self.actor.require_host(domain)?;
         match self.storage.hosts().find(domain).await? {
@@ -23,7 +23,7 @@ impl Call<'_> {
         }
     }
 
-    /// Like [`Self::host`], with the settings of the host.
+    /// Like [`Self::host`], but returns the full host record.
     pub async fn host_details(self, domain: &str) -> Result<Host, OpsError> {
         self.actor.require_host(domain)?;
         let hosts = self.storage.hosts().list().await?;
@@ -33,7 +33,7 @@ impl Call<'_> {
         }
     }
 
-    /// The error for an unknown host. It names the hosts that the actor may know.
+    /// Builds the error for an unknown host, listing the hosts visible to the actor.
     pub(crate) async fn no_host(self, domain: &str) -> OpsError {
         match self.domains().await {
             Ok(domains) => OpsError::no_host(domain, domains.into_iter()),
@@ -41,13 +41,13 @@ impl Call<'_> {
         }
     }
 
-    /// Domains of the hosts that the actor may access. The default host comes first.
+    /// Returns the host domains that the actor can access, with the default host first.
     pub async fn domains(self) -> Result<Vec<String>, OpsError> {
         let domains = self.storage.hosts().list().await?.into_iter().map(|host| host.domain);
         Ok(domains.filter(|domain| self.actor.reaches(domain)).collect())
     }
 
-    /// The requested domain; by default that of the first host that the actor may access.
+    /// Returns the requested domain, falling back to the first host that the actor can access.
     pub async fn domain_or_first(self, requested: Option<String>) -> Result<String, OpsError> {
         match requested {
             Some(domain) => Ok(domain),
@@ -55,7 +55,8 @@ impl Call<'_> {
         }
     }
 
-    /// The only host to list: the requested one, or that of an administrator of one host. `None`: all hosts.
+    /// Returns the host to restrict a listing to: the requested one, or a host administrator's own. `None` means all
+    /// hosts.
     pub(crate) async fn only_host(self, requested: Option<&str>) -> Result<Option<HostId>, OpsError> {
         match (requested, self.actor.role()) {
             (Some(domain), _) => self.host(domain).await.map(Some),
@@ -64,7 +65,7 @@ impl Call<'_> {
         }
     }
 
-    /// Finds an account whose host the actor may access.
+    /// Looks up an account, checking that the actor can access its host.
     pub async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.host(jid.domain()).await?;
@@ -73,15 +74,17 @@ impl Call<'_> {
         Ok(FoundAccount { jid, account })
     }
 
-    /// Finds an account that the actor may change.
+    /// Looks up an account, checking that the actor can modify it.
     pub async fn account_to_change(self, address: &str) -> Result<FoundAccount, OpsError> {
         let found = self.account(address).await?;
         self.require_account_change(&found.jid).await?;
         Ok(found)
     }
 
-    /// Checks permission to change an account, its data or its sessions. An administrator of one host may not change
-    /// other administrators: a new password for such an account would give access to its role.
+    /// Checks that the actor may modify an account, its data or its sessions.
+    ///
+    /// Host administrators may not modify other administrators, since resetting such a password would let them escalate
+    /// their privileges.
     pub(crate) async fn require_account_change(self, account: &Jid) -> Result<(), OpsError> {
         self.actor.require_host(account.domain())?;
         let is_own = matches!(self.actor, Actor::Account { jid, .. } if jid.as_str() == account.bare_str());
@@ -96,20 +99,21 @@ impl Call<'_> {
         }
     }
 
-    /// Whether opening an account, by a new password or by unlocking it, has this effect. That depends on its role.
+    /// Returns whether granting access to an account, by setting its password or unlocking it, has `effect`. This
+    /// depends on the account's role.
     pub(crate) async fn opening_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
         let found = self.account_to_change(address).await?;
         let role = self.storage.administrators().role(found.account.id).await?;
         Ok(role.is_some_and(|role| effect != Effect::FullControl || role == storage::Role::Owner))
     }
 
-    /// Whether the account has a role.
+    /// Returns whether the account has an administrator role.
     pub async fn is_administrator(self, account: &Account) -> Result<bool, OpsError> {
         Ok(self.storage.administrators().role(account.id).await?.is_some())
     }
 }
 
-/// Finds an account; `None` if there is none with this address.
+/// Looks up an account by JID, without any access check.
 pub async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<Account>, StorageError> {
     let (Some(local), Some(host)) = (jid.local(), storage.hosts().find(jid.domain()).await?) else {
         return Ok(None);
@@ -117,7 +121,7 @@ pub async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<Account
     storage.accounts().find(host, local).await
 }
 
-/// Parses a bare JID with a localpart, and perhaps spaces around it. Returns the JID and the localpart.
+/// Parses an account's bare JID, ignoring surrounding whitespace. Returns the JID and its localpart.
 pub fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
     let text = text.trim();
     let jid: Option<Jid> = text.parse().ok();
@@ -128,12 +132,12 @@ pub fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
     parts.ok_or_else(|| OpsError::NoAccountAddress(text.to_owned()))
 }
 
-/// The prepared form of a domain (RFC 7622), or the text itself if it is no domain.
+/// Normalizes a domain (RFC 7622), returning the input unchanged if it is invalid.
 pub fn prepared_or_same(domain: &str) -> String {
     Jid::from_parts(None, domain, None).map_or_else(|_| domain.to_owned(), |jid| jid.domain().to_owned())
 }
 
-/// Domain in prepared form (RFC 7622).
+/// Validates and normalizes a domain (RFC 7622).
 pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
     let bad = || OpsError::NoDomain(domain.to_owned());
     let jid: Jid = domain.trim().parse().map_err(|_| bad())?;
@@ -143,7 +147,7 @@ pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
     }
 }
 
-/// Normalised address for the audit log, or the text itself if it is not an address.
+/// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.
 pub(crate) fn logged_address(text: &str) -> String {
     text.trim()
         .parse::<Jid>()

@@ -1,5 +1,6 @@
-//! Nodes with published items: those of an account (PEP, XEP-0163), and those of a host's service (XEP-0060). Only an
-//! export shows what the items contain.
+//! Operations on PubSub nodes, both an account's (PEP, XEP-0163) and those on a host's PubSub service (XEP-0060).
+//!
+//! Only the export operation reveals item payloads.
 
 use protocol::{Element, ns, xep::pubsub::NodeConfig};
 use storage::{ItemStart, PubsubNode};
@@ -15,51 +16,51 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<DeletePubsubNode>();
 }
 
-/// Number of nodes, or of items, that are read at a time.
+/// PubSub nodes fetched per database query.
 const STEP: u32 = 50;
 
-/// List what an account publishes, or users publish at the service of a host.
+/// List an account's PEP nodes, or the nodes on a host's PubSub service.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListPubsubNodes {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Only nodes with this text in their name, in upper or lower case.
+    /// Only PubSub nodes whose name contains this text, ignoring case.
     #[serde(default)]
     #[arg(skip)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of nodes, by name.
+/// A page of PubSub nodes, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PublishedPage {
-    /// The nodes.
+    /// PubSub nodes on this page.
     pub nodes: Vec<Published>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A node with published items.
+/// A PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Published {
-    /// Name.
+    /// PubSub node name.
     pub name: String,
-    /// Title for people. It may be empty.
+    /// Human-readable title. May be empty.
     pub title: String,
     /// Access model: `open`, `presence`, `roster`, `authorize` or `whitelist`.
     #[schema(example = "presence")]
     pub access: String,
-    /// The account that created it.
+    /// Bare JID of the creator.
     pub creator: String,
-    /// Time of its creation.
+    /// Creation time.
     pub created_at: Timestamp,
     /// Number of items.
     pub items: u64,
-    /// Size of the items.
+    /// Total size of the items, in bytes.
     pub bytes: u64,
 }
 
@@ -105,36 +106,36 @@ impl Command for ListPubsubNodes {
     }
 }
 
-/// List the subscribers of a node, and the affiliations with it.
+/// List a PubSub node's subscribers and affiliations.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSubscribers {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Name of the node.
+    /// PubSub node name.
     pub node: String,
 }
 
-/// Subscribers of a node, and affiliations with it, by address.
+/// A PubSub node's subscribers and affiliations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = PublishedPeople)]
+#[schema(as = PubsubSubscribers)]
 pub struct Subscribers {
-    /// The subscribers.
+    /// Subscribers, sorted by JID.
     pub subscribers: Vec<Subscriber>,
-    /// The affiliations.
+    /// Affiliations, sorted by JID.
     pub affiliations: Vec<PublishedAffiliation>,
 }
 
-/// A subscriber of a node.
+/// A subscription to a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Subscriber {
-    /// Address that gets the notifications.
+    /// JID that receives the notifications.
     pub jid: String,
-    /// State of the subscription: `subscribed`, or `pending` until an owner approves it.
+    /// Subscription state: `subscribed`, or `pending` until an owner approves it.
     pub state: String,
 }
 
-/// An affiliation with a node.
+/// An affiliation with a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PublishedAffiliation {
     /// Bare JID.
@@ -184,39 +185,39 @@ impl Command for ListSubscribers {
     }
 }
 
-/// List the items of a node, the newest first, without their contents.
+/// List a PubSub node's items, newest first, without their payloads.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListPubsubItems {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Name of the node.
+    /// PubSub node name.
     pub node: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of items, the newest first.
+/// A page of PubSub items, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PublishedItemPage {
-    /// The items.
+    /// Items on this page.
     pub items: Vec<PublishedItem>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// An item of a node, without its content.
+/// Metadata about a PubSub item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PublishedItem {
-    /// ID, unique in the node.
+    /// Item ID, unique within its PubSub node.
     pub id: String,
     /// Bare JID of the publisher.
     pub publisher: String,
-    /// Time of the publication.
+    /// When the item was published.
     pub published_at: Timestamp,
-    /// Size.
+    /// Payload size in bytes.
     pub bytes: u64,
 }
 
@@ -264,13 +265,13 @@ impl Command for ListPubsubItems {
     }
 }
 
-/// Delete an item of a node. The subscribers of the node are notified.
+/// Delete an item from a PubSub node and notify the subscribers.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DeletePubsubItem {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Name of the node.
+    /// PubSub node name.
     pub node: String,
     /// ID of the item.
     pub item: String,
@@ -306,21 +307,21 @@ impl Command for DeletePubsubItem {
     const COMMAND: &str = "pubsub.delete-item";
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} is deleted", self.item).into()
+        format!("{} deleted", self.item).into()
     }
 }
 
-/// Print all items of a node as XML.
+/// Export all items in a PubSub node as XML.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ExportPubsubNode {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Name of the node.
+    /// PubSub node name.
     pub node: String,
 }
 
-/// The items of a node.
+/// The exported contents of a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PublishedItems {
     /// All items as XML (XEP-0060).
@@ -354,13 +355,13 @@ impl Command for ExportPubsubNode {
     }
 }
 
-/// Delete a node with its items. The subscribers of the node are notified.
+/// Delete a PubSub node and its items, and notify the subscribers.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DeletePubsubNode {
-    /// Address of the account, or domain of the host.
+    /// Account JID or host domain.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
-    /// Name of the node.
+    /// PubSub node name.
     pub node: String,
 }
 
@@ -391,16 +392,16 @@ impl Command for DeletePubsubNode {
     const COMMAND: &str = "pubsub.delete";
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} is deleted", self.node).into()
+        format!("{} deleted", self.node).into()
     }
 }
 
 fn node_change(owner: &str) -> Entry {
     Entry::of(owner)
-        .logged(|actor, operation, owner| tracing::info!(%actor, owner, operation, "a pubsub node was changed"))
+        .logged(|actor, operation, owner| tracing::info!(%actor, owner, operation, "PubSub node changed"))
 }
 
-/// Sends a change of a node to the running server.
+/// Submits a request that modifies a PubSub node to the running server.
 async fn change(cx: Call<'_>, owner: &str, name: &str, payload: Element) -> Result<(), OpsError> {
     if owner.contains('@') {
         let found = cx.account_to_change(owner).await?;
@@ -416,7 +417,7 @@ async fn find_node(cx: Call<'_>, owner: &str, name: &str) -> Result<PubsubNode, 
     Ok(found.ok_or_else(|| OpsError::NoPublished(name.to_owned()))?.0)
 }
 
-/// Address under which the database has the nodes of an account, or of a host's service.
+/// Checks access to an account or host, and returns the key under which its PubSub nodes are stored.
 async fn publisher(cx: Call<'_>, owner: &str) -> Result<String, OpsError> {
     if owner.contains('@') {
         return Ok(cx.account(owner).await?.jid.to_string());

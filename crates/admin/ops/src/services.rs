@@ -1,4 +1,4 @@
-//! The parts of the server that operations work on.
+//! The dependencies available to every operation.
 
 use std::sync::Arc;
 
@@ -23,49 +23,50 @@ use crate::{
     sessions::SessionControl,
 };
 
-/// The parts of the server that operations work on. The console, the REST API and ad-hoc commands share them, and run
-/// operations with [`Services::call`].
+/// Handles to the subsystems that operations act on.
+///
+/// The console, the REST API and ad-hoc commands share one instance and run operations through [`Services::call`].
 #[derive(Clone)]
 pub struct Services {
     /// The audit log.
     pub audit: Audit,
-    /// Passwords, and failed logins.
+    /// Password checks and failed-login tracking.
     pub authenticator: Authenticator,
-    /// The chat page.
+    /// The web client.
     pub chat_page: ChatPage,
-    /// The cluster.
+    /// This node's view of the cluster.
     pub clustering: Clustering,
     /// Connected components.
     pub components: Arc<dyn ComponentControl>,
-    /// Address of the database, without its password.
+    /// Database URL, without the password.
     pub database_address: String,
-    /// Connections with the servers of other domains.
+    /// Server-to-server connections.
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
     pub files: uploads::Files,
     /// Webhooks, feeds, hooks and rules.
     pub integrations: Arc<integrations::Integrations>,
-    /// Links of invitations.
+    /// Invitation links.
     pub invitations: Invitations,
-    /// Outgoing mail.
+    /// Outgoing email.
     pub mailer: Mailer,
-    /// System properties.
+    /// Runtime properties.
     pub properties: Properties,
-    /// Running chat rooms.
+    /// Live chat rooms.
     pub rooms: Arc<dyn RoomControl>,
-    /// The router. `None` if no server runs.
+    /// The router, or `None` if the server is not running.
     pub router: Option<Arc<Router>>,
     /// Encryption of secrets in the database.
     pub sealing: Sealing,
-    /// The server itself.
+    /// This node's status and health checks.
     pub server: ThisServer,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
-    /// Sources of accounts.
+    /// Authentication backends.
     pub sources: Arc<auth_backends::Sources>,
     /// The database.
     pub storage: Storage,
-    /// State of the crates that are built on this one.
+    /// State owned by the crates that build on this one.
     pub subsystems: Subsystems,
 }
 
@@ -80,12 +81,12 @@ impl Services {
         }
     }
 
-    /// Name of the local node.
+    /// Returns this node's name.
     pub fn node_name(&self) -> &str {
         &self.properties.node
     }
 
-    /// The present time. Tests can set this clock.
+    /// Returns the current time, from a clock that tests can control.
     pub fn now(&self) -> Timestamp {
         self.storage.now()
     }

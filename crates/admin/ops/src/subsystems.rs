@@ -37,7 +37,7 @@ impl Services {
     /// Returns the state of a subsystem.
     ///
     /// # Panics
-    /// If the server assembly has not registered it.
+    /// Panics if the server assembly has not registered `T`.
     #[must_use]
     pub fn subsystem<T: Subsystem + ?Sized>(&self) -> &T {
         let entry = self.subsystems.0.get(&TypeId::of::<T>());

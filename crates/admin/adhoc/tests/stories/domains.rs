@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, asked, expect_completed, expect_error, run};
 const CHIEF: &str = "chief@localhost/desk";
 const HOST: Option<&str> = Some("localhost");
 
-/// The domains in the form of a command, and the session id for the answer.
+/// Starts a command and returns the domains in its form, along with the command session ID.
 async fn listed(client: &mut Client, name: &str, var: &str) -> (Vec<String>, String) {
     let (session, form) = asked(&run(client, HOST, name, None, &[]).await);
     (form.values(var).to_vec(), session)

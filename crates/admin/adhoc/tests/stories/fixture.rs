@@ -1,4 +1,4 @@
-//! A router with all features and the commands, and administrators.
+//! Test fixture: a router with all features and ad-hoc commands enabled, plus request helpers.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Fixture {
         }
     }
 
-    /// A client of an owner.
+    /// Connects a client and grants its account the owner role.
     pub(crate) async fn owner(&self, full: &str) -> Client {
         let client = self.harness.client(full).await;
         let local = Actor::Local { user: "root".into() };
@@ -61,12 +61,12 @@ impl Fixture {
     }
 }
 
-/// Node of a command of XEP-0133.
+/// Returns the full node name of a XEP-0133 command.
 pub(crate) fn admin(name: &str) -> String {
     format!("{ADMIN}#{name}")
 }
 
-/// Sends an IQ and returns the answer. Without `to`, it is for the sender's own account.
+/// Sends an IQ and returns the response. Without `to`, the IQ goes to the sender's own account.
 pub(crate) async fn ask(client: &mut Client, to: Option<&str>, kind: &str, payload: &str) -> Element {
     let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
     client
@@ -75,7 +75,7 @@ pub(crate) async fn ask(client: &mut Client, to: Option<&str>, kind: &str, paylo
     client.next_stanza().unwrap().to_element()
 }
 
-/// Starts a command of XEP-0133, or continues it with these fields.
+/// Starts a XEP-0133 command, or submits `fields` to an existing command session.
 pub(crate) async fn run(
     client: &mut Client,
     to: Option<&str>,
@@ -86,7 +86,7 @@ pub(crate) async fn run(
     run_node(client, to, &admin(name), session, fields).await
 }
 
-/// Starts the command with this node, or continues it with these fields.
+/// Starts the command at `node`, or submits `fields` to an existing command session.
 pub(crate) async fn run_node(
     client: &mut Client,
     to: Option<&str>,
@@ -112,14 +112,14 @@ fn submitted(fields: &[(&str, &str)]) -> String {
     format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>")
 }
 
-/// The `<command/>` in an answer.
+/// Extracts the `<command/>` element from a response.
 #[track_caller]
 pub(crate) fn command(answer: &Element) -> &Element {
     let found = answer.find("command", ns::COMMANDS);
     found.unwrap_or_else(|| panic!("no command in {}", answer.to_xml()))
 }
 
-/// Session id of a command that waits for a form, and that form.
+/// Asserts that the command is waiting for input, and returns its session ID and form.
 #[track_caller]
 pub(crate) fn asked(answer: &Element) -> (String, Form) {
     let command = command(answer);
@@ -136,7 +136,7 @@ pub(crate) fn expect_completed(answer: &Element) {
     assert!(!xml.contains("type='error'"), "{xml}");
 }
 
-/// Asserts that the answer is an error with this condition. Returns its text.
+/// Asserts that the response is an error with `condition`, and returns the error text.
 #[track_caller]
 pub(crate) fn expect_error(answer: &Element, condition: &str) -> String {
     let xml = answer.to_xml();

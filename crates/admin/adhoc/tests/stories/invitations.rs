@@ -16,7 +16,7 @@ async fn execute(client: &mut Client, node: &str, content: &str) -> Element {
     ask(client, HOST, "set", &payload).await
 }
 
-/// Fills in the form for a new user.
+/// Runs the account invitation command to completion.
 async fn invite_user(client: &mut Client, name: &str, is_contact: bool) -> Element {
     let (session, _) = asked(&execute(client, "create-account", ">").await);
     let form = format!(
@@ -51,7 +51,7 @@ async fn every_user_can_invite_a_contact_at_the_host() {
     assert!(uri.starts_with("xmpp:romeo@localhost?roster;preauth="), "{uri}");
     assert!(
         !uri.contains("ibr"),
-        "registration is only for people whom administrators invite: {uri}"
+        "only administrators' invitations allow registration: {uri}"
     );
     expect_error(&execute(&mut romeo, "create-account", ">").await, "forbidden");
 }
@@ -67,7 +67,7 @@ async fn an_administrator_invites_a_new_user_by_name() {
     assert!(uri.starts_with("xmpp:juliet@localhost?register;preauth="), "{uri}");
     let again = invite_user(&mut chief, "juliet", false).await.to_xml();
     assert!(again.contains("this name is taken"), "{again}");
-    // An administrator who may only read is no more than a user here.
+    // A read-only administrator is treated as a regular user.
     let mut reader = fixture.harness.client("reader@localhost/desk").await;
     let local = ops::Actor::Local { user: "root".into() };
     fixture

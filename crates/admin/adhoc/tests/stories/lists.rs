@@ -1,4 +1,4 @@
-//! What the commands of XEP-0133 store and tell about accounts.
+//! XEP-0133 commands that create and query accounts.
 
 use protocol::{Element, ns, xep::data_forms::Form};
 use testkit::test_router::Client;
@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, asked, command, expect_completed, run};
 const CHIEF: &str = "chief@localhost/desk";
 const HOST: Option<&str> = Some("localhost");
 
-/// Runs a command that has one form.
+/// Starts a single-step command and submits its form.
 async fn done(client: &mut Client, name: &str, fields: &[(&str, &str)]) -> Element {
     let (session, _) = asked(&run(client, HOST, name, None, &[]).await);
     run(client, HOST, name, Some(&session), fields).await

@@ -1,4 +1,4 @@
-//! Stories about commands from a chat client, without sockets.
+//! In-process scenario tests for ad-hoc commands.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod domains;

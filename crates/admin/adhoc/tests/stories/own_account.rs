@@ -1,4 +1,4 @@
-//! Commands at the administrator's own account, where many clients look for them.
+//! Commands addressed to the administrator's own account, where many clients look for them.
 
 use protocol::{Element, ns};
 
@@ -30,11 +30,11 @@ async fn commands_are_at_the_host_and_at_the_administrators_own_account() {
         let info = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_INFO, admin("add-user"));
         let info = ask(&mut chief, to, "get", &info).await.to_xml();
         assert!(info.contains("category='automation'"), "{info}");
-        // The number of users of the account's host.
+        // The count covers the account's host.
         let counted = run(&mut chief, to, "get-registered-users-num", None, &[]).await;
         expect_completed(&counted);
         assert!(counted.to_xml().contains("<value>1</value>"), "{}", counted.to_xml());
-        // A command with a form continues where it began.
+        // A command with a form can be continued at the JID where it was started.
         let (session, _) = asked(&run(&mut chief, to, "disable-user", None, &[]).await);
         let fields = [("accountjids", "nobody@localhost")];
         let again = run(&mut chief, to, "disable-user", Some(&session), &fields).await;

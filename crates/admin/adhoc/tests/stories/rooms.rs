@@ -12,7 +12,7 @@ use crate::fixture::{Fixture, admin, asked, expect_completed, run_node};
 
 const HOST: Option<&str> = Some("localhost");
 
-/// Records what the rooms are asked for, and stores new rooms.
+/// Fake `RoomControl` that records requests and persists newly created rooms.
 pub(crate) struct RecordedRooms(pub(crate) Mutex<Vec<String>>, pub(crate) storage::Storage);
 
 impl RoomControl for RecordedRooms {
@@ -54,7 +54,7 @@ impl RoomControl for RecordedRooms {
     }
 }
 
-/// Runs a command that has one form.
+/// Starts a single-step command and submits its form.
 async fn done(client: &mut Client, node: &str, fields: &[(&str, &str)]) -> Element {
     let (session, _) = asked(&run_node(client, HOST, node, None, &[]).await);
     run_node(client, HOST, node, Some(&session), fields).await

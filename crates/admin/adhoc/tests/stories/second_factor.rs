@@ -23,7 +23,7 @@ impl Fixture {
         assert!(factors.confirm(account, &sealed, 0, &[]).await.unwrap());
     }
 
-    /// The code of the present time step, or of one next to it. Each code works once.
+    /// Computes the TOTP code `steps` time steps from now. Each code is single-use.
     fn code(&self, steps: i64) -> String {
         let step = self.harness.router.storage().now().as_microsecond() / STEP_MICROS + steps;
         let hash = Hash::Sha1.hmac(&SECRET, &[&step.to_be_bytes()]);
@@ -61,7 +61,7 @@ async fn a_change_needs_the_code_once_in_a_session() {
     expect_completed(&run(&mut chief, HOST, "disable-user", Some(&session), &fields).await);
     assert!(accounts.get(account.id).await.unwrap().unwrap().lock.is_some());
 
-    // The session has proven it, another one of the same account has not.
+    // Verification applies to this session only, not to the account's other sessions.
     let begun = run(&mut chief, HOST, "reenable-user", None, &[]).await;
     assert!(!has_code(&begun));
     let (session, _) = asked(&begun);
@@ -70,7 +70,7 @@ async fn a_change_needs_the_code_once_in_a_session() {
     let begun = run(&mut thief, HOST, "disable-user", None, &[]).await;
     let (session, _) = asked(&begun);
     let replayed = run(&mut thief, HOST, "disable-user", Some(&session), &fields).await;
-    assert!(has_code(&replayed), "a code works once");
+    assert!(has_code(&replayed), "codes are single-use");
 }
 
 #[tokio::test]
@@ -156,7 +156,7 @@ async fn commands_are_accepted_from_allowed_networks_only() {
         ..ConsoleSettings::default()
     }));
     for (address, is_allowed) in [("192.0.2.7:1", true), ("198.51.100.7:1", false), ("127.0.0.1:1", true)] {
-        // The client has resumed its session from there.
+        // Simulate resumption from this IP address.
         chief.session.set_address(address.parse().unwrap());
         for name in ["get-registered-users-num", "disable-user"] {
             let answer = run(&mut chief, HOST, name, None, &[]).await;

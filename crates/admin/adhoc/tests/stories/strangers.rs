@@ -1,4 +1,4 @@
-//! The commands with which every user decides about the messages of strangers.
+//! Commands that let users manage messages from strangers.
 
 use protocol::Element;
 use testkit::test_router::Client;
@@ -17,7 +17,7 @@ async fn submit(client: &mut Client, node: &str, session: &str, field: (&str, &s
 async fn a_user_holds_reads_releases_and_deletes_messages_of_strangers() {
     let fixture = Fixture::open().await;
     let harness = &fixture.harness;
-    // This client is not available, so it gets only the answers.
+    // This client has not sent presence, so it receives only IQ responses.
     let mut juliet = harness.client("juliet@localhost/commands").await;
     let text = expect_error(&run_node(&mut juliet, HOST, HELD, None, &[]).await, "not-acceptable");
     assert_eq!(text, "no messages are held for you");

@@ -1,4 +1,4 @@
-//! The owners, administrators, members and outcasts of a room
+//! Endpoints for a room's owner, admin, member and outcast lists.
 
 use ops::rooms::{Affiliated, Affiliation, ListAffiliations, ListRoomGroups, SetAffiliation, SetRoomGroup};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use super::{
     rooms::invite,
 };
 
-/// An affiliation with the names of its list, of an entry, and of its list of groups.
+/// An affiliation, followed by Openfire's names for its JID list, a list entry, and its group list.
 type List = (Affiliation, &'static str, &'static str, &'static str);
 /// Owners come first, because a room must have one at all times.
 const LISTS: [List; 4] = [
@@ -20,7 +20,7 @@ const LISTS: [List; 4] = [
     (Affiliation::Outcast, "outcasts", "outcast", "outcastGroups"),
 ];
 
-/// Answers a request for the list with this name. `path` is what follows the name.
+/// Handles a request for the affiliation list `name`. `path` holds the remaining path segments.
 pub(super) async fn answer(call: &Call, method: &str, room: &str, name: &str, path: &[&str]) -> Answer {
     let list = LISTS.into_iter().find(|list| list.1 == name);
     let (affiliation, list, entry, _) = list.ok_or_else(Failure::no_path)?;
@@ -71,7 +71,7 @@ pub(super) async fn all(call: &Call, room: &str) -> Result<Vec<Affiliated>, Fail
     call.all(request, |page| (page.affiliations, page.next)).await
 }
 
-/// Adds the lists to the description of a room.
+/// Adds the affiliation lists to a room's JSON representation.
 pub(super) async fn describe(call: &Call, room: &str, described: &mut Value) -> Result<(), Failure> {
     let (people, groups) = (
         all(call, room).await?,
@@ -88,15 +88,17 @@ pub(super) async fn describe(call: &Call, room: &str, described: &mut Value) -> 
             .filter(|it| it.affiliation == affiliation)
             .map(|it| it.name.as_str())
             .collect();
-        for group in names.iter().filter(|_| call.is_set("expandGroups")) {
-            jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+        if call.is_set("expandGroups") {
+        for group in &names {
+        jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+        }
         }
         (described[list], described[of_groups]) = (jids.into(), names.into());
     }
     Ok(())
 }
 
-/// Replaces the lists that a request has.
+/// Replaces each affiliation list present in `fields`. An empty owner list is ignored.
 pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
     for (affiliation, list, _, of_groups) in LISTS {
         if let Some(names) = texts(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
@@ -121,7 +123,7 @@ pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(
     Ok(())
 }
 
-/// Gives people an affiliation. With `replaces`, all others lose it.
+/// Grants `affiliation` to `names`. If `replaces` is set, also revokes it from all other holders.
 async fn set_people(
     call: &Call,
     room: &str,
@@ -134,7 +136,7 @@ async fn set_people(
         .into_iter()
         .filter(|it| it.affiliation == affiliation);
     let before: Vec<String> = before.map(|it| it.jid).collect();
-    // A list that a program has read may have a domain, which is no user name.
+    // A client may send back an existing domain entry, which must not be treated as a username.
     let address = |name: &String| {
         if before.contains(name) {
             name.clone()

@@ -1,4 +1,4 @@
-//! Bodies in JSON and XML. Both are read into, and written from, one value of JSON.
+//! JSON and XML bodies. Both formats are parsed into and rendered from a single JSON value.
 
 use axum::{
     http::{StatusCode, header::CONTENT_TYPE},
@@ -13,23 +13,23 @@ use serde_json::{Map, Value, json};
 
 use crate::Problem;
 
-/// Fields with milliseconds since 1970. XML has them in ISO 8601.
+/// Timestamp fields, encoded as Unix milliseconds in JSON and as ISO 8601 in XML.
 const TIMES: [&str; 4] = ["creationDate", "modificationDate", "lastActionDate", "joinedTime"];
 
 pub(super) type Answer = Result<Reply, Failure>;
 
-/// A successful answer.
+/// A successful response, before content negotiation.
 pub(super) enum Reply {
     Empty(StatusCode),
-    /// An object, and the name of its element.
+    /// An XML element name and the object to render.
     One(&'static str, Value),
-    /// Names of the list in JSON and in XML, the name of an entry in XML, and the entries.
+    /// `[JSON key, XML list element, XML entry element]`, and the entries.
     List([&'static str; 3], Vec<Value>),
-    /// XML, whatever the client accepts.
+    /// XML regardless of the `Accept` header.
     Xml(Element),
 }
 
-/// An error. Clients choose their own errors by the name of Openfire's exception.
+/// An error response. Clients distinguish errors by the Openfire exception name.
 pub(super) struct Failure {
     pub(super) status: StatusCode,
     pub(super) exception: &'static str,
@@ -51,7 +51,7 @@ impl Reply {
             }
             Self::Xml(root) => root,
         };
-        // Some scripts compare the answer with a text.
+        // Strip the empty `xmlns`, because some scripts compare the response as a string.
         let xml = format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\" standalone=\"yes\"?>{}",
             root.to_xml()
@@ -79,7 +79,7 @@ impl Failure {
         Self::new(
             StatusCode::NOT_FOUND,
             "NotFoundException",
-            "There is nothing at this path for this method.",
+            "No endpoint matches this method and path.",
             "",
         )
     }
@@ -126,13 +126,14 @@ impl From<Refusal> for Failure {
             Refusal::Off => (
                 StatusCode::FORBIDDEN,
                 "UserServiceDisabled",
-                "These paths are off, or not for your network. See the properties openfire_api.enabled and openfire_api.allowed.",
+                "The Openfire-compatible API is disabled or not allowed from your network. See the properties \
+                 openfire_api.enabled and openfire_api.allowed.",
             ),
             Refusal::Unauthorized => (
                 StatusCode::UNAUTHORIZED,
                 "RequestNotAuthorised",
-                "The secret key or the password is wrong, or the account needs a second factor. The property \
-                 openfire_api.authentication says which of them to send.",
+                "The secret key or password is incorrect, or the account requires two-factor authentication. The \
+                 property openfire_api.authentication determines which credential to send.",
             ),
             Refusal::Browser => (
                 StatusCode::FORBIDDEN,
@@ -142,14 +143,15 @@ impl From<Refusal> for Failure {
             Refusal::Blocked => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "RequestNotAuthorised",
-                "There were too many failed attempts. Try again later.",
+                "Too many failed attempts. Try again later.",
             ),
         };
         Self::new(status, exception, message, "")
     }
 }
 
-/// Parses a body in either format. Some clients send the wrong `Content-Type`, or a body with each request.
+/// Parses a body, detecting the format from its content. Some clients send the wrong `Content-Type`, or attach a body
+/// to every request.
 pub(super) fn parse(body: &str) -> Result<Value, Failure> {
     match body.trim() {
         "" => Ok(Value::Null),
@@ -157,12 +159,12 @@ pub(super) fn parse(body: &str) -> Result<Value, Failure> {
             .map(|root| fields(&root))
             .ok_or_else(|| Failure::invalid("The body is not well-formed XML.")),
         json => {
-            serde_json::from_str(json).map_err(|error| Failure::invalid(&format!("The body is not JSON: {error}.")))
+            serde_json::from_str(json).map_err(|error| Failure::invalid(&format!("The body is not valid JSON: {error}.")))
         }
     }
 }
 
-/// A text, a number or a Boolean in an object. Old clients write `@` before the names of attributes.
+/// Reads a string, number or Boolean field as a string. Older clients prefix attribute names with `@`.
 pub(super) fn text(object: &Value, name: &str) -> Option<String> {
     match object.get(name).or_else(|| object.get(format!("@{name}")))? {
         Value::String(text) => Some(text.clone()),
@@ -171,13 +173,13 @@ pub(super) fn text(object: &Value, name: &str) -> Option<String> {
     }
 }
 
-/// A text that must be there.
+/// Reads a field that must be present and non-empty.
 pub(super) fn required(object: &Value, name: &str) -> Result<String, Failure> {
     let found = text(object, name).filter(|text| !text.is_empty());
     found.ok_or_else(|| Failure::invalid(&format!("The field {name} is missing.")))
 }
 
-/// A list in an object. In XML and in the JSON of old clients, its entries are in a field with the singular of its name.
+/// Reads a list field. In XML, and in JSON from older clients, the entries are nested under the singular of `name`.
 pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
     let singular = singular(name);
     let outer = object
@@ -191,7 +193,7 @@ pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> 
     })
 }
 
-/// A list of texts.
+/// Reads a list field, keeping only its string entries.
 pub(super) fn texts(object: &Value, name: &str) -> Option<Vec<String>> {
     list(object, name).map(|entries| entries.iter().filter_map(|it| it.as_str()).map(str::to_owned).collect())
 }
@@ -205,7 +207,7 @@ fn singular(name: &str) -> &str {
     }
 }
 
-/// The attributes and children of an element as an object, or else its text.
+/// Converts an element to an object holding its attributes and children, or to its text if it has neither.
 fn fields(element: &Element) -> Value {
     let attributes = element
         .attributes
@@ -239,9 +241,9 @@ fn element(name: &str, value: &Value) -> Element {
         }
         Value::Array(entries) => new.children_from(entries.iter().map(|entry| element(singular(name), entry))),
         Value::String(text) => new.text(allowed(text)),
-        value => match value.as_i64().filter(|_| TIMES.contains(&name)) {
-            Some(millis) => new.text(ops::time(millis * 1000).to_string()),
-            None => new.text(value.to_string()),
+        value => match value.as_i64() {
+        Some(millis) if TIMES.contains(&name) => new.text(ops::time(millis * 1000).to_string()),
+        _ => new.text(value.to_string()),
         },
     }
 }
@@ -250,7 +252,7 @@ fn json_response(value: Value) -> Response {
     ([(CONTENT_TYPE, "application/json")], without_nulls(value).to_string()).into_response()
 }
 
-/// Openfire leaves out what is not set.
+/// Recursively removes null fields, which Openfire omits.
 fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields

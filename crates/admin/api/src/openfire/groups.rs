@@ -1,4 +1,4 @@
-//! `/groups`, and the groups of a user
+//! The `/groups` endpoints, and helpers for a user's group memberships.
 
 use ops::{
     accounts::ShowAccount,
@@ -71,7 +71,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
                 })
                 .await?;
             if text(body, "name").is_some_and(|name| name != group) {
-                return Err(Failure::invalid("The name in the body is not that in the path."));
+                return Err(Failure::invalid("The name in the body does not match the path."));
             }
             let (description, wanted) = (
                 text(body, "description").unwrap_or(description),
@@ -119,7 +119,8 @@ fn describe(group: &Group) -> Value {
     json!({ "name": group.name, "description": group.description, "shared": group.sharing.shown_to != Shown::Nobody })
 }
 
-/// The accounts in the body, each with whether it is an administrator. They are checked before anything is changed.
+/// Returns the `(jid, is_admin)` pairs in the request body. Verifies that each account exists, so that callers can fail
+/// before changing anything.
 async fn wanted_members(call: &Call) -> Result<Vec<(String, bool)>, Failure> {
     let mut wanted: Vec<(String, bool)> = Vec::new();
     for (list, is_admin) in [("admins", true), ("members", false)] {
@@ -153,9 +154,11 @@ async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) ->
         })
         .await?;
     }
+
     for some in wanted.chunks(500) {
         add(call, group, some.iter().map(|(jid, _)| jid.clone()).collect()).await?;
     }
+
     for (jid, is_admin) in wanted.iter().cloned() {
         let (host, group) = names();
         match (before.iter().any(|it| it.jid == jid && it.is_admin), is_admin) {
@@ -180,7 +183,7 @@ async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failu
     }
 }
 
-/// Adds an account to groups. Those that do not exist are created.
+/// Adds an account to `groups`, creating any that do not exist.
 pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
     let known = all(call).await?;
@@ -198,7 +201,7 @@ pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<()
     Ok(())
 }
 
-/// Removes an account from groups. It need not be a member.
+/// Removes an account from `groups`. Each group must exist, but the account need not be a member.
 pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
     let own = call.run(ListGroupsOfAccount { jid: jid.to_owned() }).await?;
     for name in groups {

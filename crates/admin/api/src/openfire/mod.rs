@@ -1,11 +1,8 @@
-//! The paths of Openfire's plugin REST API 1.12, for programs that were written for it. Each path calls operations.
+//! Compatibility layer for clients of Openfire's REST API plugin, version 1.12. Each endpoint maps to one or more
+//! operations.
 //!
-//! | subject | module |
-//! |---|---|
-//! | the caller, and the table of paths | here |
-//! | bodies and errors in JSON and XML | `format` |
-//! | the paths of one subject | `users`, `groups`, `rooms`, `affiliations`, `system` |
-//! | the oldest interface, with everything in the query | `user_service` |
+//! This module authenticates and dispatches requests. `format` encodes bodies and errors as JSON or XML, and
+//! `user_service` implements the legacy query-string interface. The other modules each handle a group of resources.
 
 mod affiliations;
 mod format;
@@ -36,14 +33,14 @@ use serde_json::Value;
 use crate::{Api, auth::run_change, middleware};
 use format::{Answer, Failure, Reply};
 
-/// A request whose caller is known.
+/// An authenticated request.
 struct Call {
     services: Arc<Services>,
     actor: Actor,
-    /// Domain of the host.
+    /// The virtual host that the API manages.
     host: String,
     query: Vec<(String, String)>,
-    /// The body as it was sent, and its fields.
+    /// The unparsed request body.
     raw: String,
     body: Value,
 }
@@ -54,7 +51,7 @@ pub(crate) async fn handle(State(api): State<Api>, request: Request) -> Response
         .get(ACCEPT)
         .and_then(|it| it.to_str().ok())
         .unwrap_or_default();
-    // Without a wish, Openfire answers in XML.
+    // Openfire defaults to XML when the client states no preference.
     let is_json = accepted
         .find("json")
         .is_some_and(|json| accepted.find("xml").is_none_or(|xml| json < xml));
@@ -78,6 +75,7 @@ async fn answer(api: &Api, request: Request) -> Answer {
         ["restapi", "v1", path @ ..] | ["restapi" | "userService", path @ ..] => path.to_vec(),
         _ => return Err(Failure::no_path()),
     };
+
     let settings = api.services.openfire_api(from).await?;
     if let ["system", kind @ ("liveness" | "readiness"), ..] = path[..] {
         return system::health(&api.services, kind).await;
@@ -85,8 +83,9 @@ async fn answer(api: &Api, request: Request) -> Answer {
     if is_basic_from_browser(&parts.headers) {
         return Err(Refusal::Browser.into());
     }
+
     let bytes = to_bytes(body, api.scope.body_bytes_max()).await;
-    let raw = String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The body is too long."))?).into_owned();
+    let raw = String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The request body is too large."))?).into_owned();
     let is_user_service = path == ["userservice"];
     let forms = [
         parts.uri.query().unwrap_or_default(),
@@ -96,6 +95,7 @@ async fn answer(api: &Api, request: Request) -> Answer {
         .into_iter()
         .flat_map(|it| form_urlencoded::parse(it.as_bytes()).into_owned())
         .collect();
+
     let proof = match query.iter().find(|(name, _)| is_user_service && name == "secret") {
         Some((_, secret)) => Proof::Secret(secret),
         None => Proof::Header(
@@ -107,6 +107,7 @@ async fn answer(api: &Api, request: Request) -> Answer {
         ),
     };
     let actor = logins::openfire_caller(&api.services, &settings, proof, from).await;
+
     let call = |actor, body| Call {
         services: Arc::clone(&api.services),
         actor,
@@ -150,7 +151,7 @@ impl Call {
         Ok(self.services.call(&Actor::server(), request).await?)
     }
 
-    /// Runs an operation for each page of a list. `entries` splits a page into its entries and its `next`.
+    /// Fetches every page of a paginated list. `entries` splits a page into its items and the next cursor.
     async fn all<O: Operation, T>(
         &self,
         request: impl Fn(ops::Page) -> O,
@@ -165,7 +166,7 @@ impl Call {
         Ok(all)
     }
 
-    /// A parameter of the query that is not empty. Clients differ in upper and lower case.
+    /// Returns a non-empty query parameter. Names are matched case-insensitively, because clients vary.
     fn parameter(&self, name: &str) -> Option<&str> {
         let found = self
             .query
@@ -179,13 +180,13 @@ impl Call {
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The bare JID of the account with this user name.
+    /// Converts a username to a bare JID on this host.
     fn account(&self, name: &str) -> String {
         let name = name.strip_suffix(&format!("@{}", self.host)).unwrap_or(name);
         format!("{}@{}", localpart(name), self.host)
     }
 
-    /// The address for a user name or an address.
+    /// Converts a value that may be either a username or a JID to a JID.
     fn address(&self, name: &str) -> String {
         if name.contains('@') {
             name.to_owned()
@@ -195,7 +196,7 @@ impl Call {
     }
 }
 
-/// The answer to a change: 201 for `POST`, and 200 for the others. Some clients take 204 for a failure.
+/// Returns the reply to a successful mutation: 201 for `POST`, otherwise 200. Some clients treat 204 as a failure.
 fn done(method: &str) -> Reply {
     Reply::Empty(if method == "POST" {
         StatusCode::CREATED
@@ -204,7 +205,7 @@ fn done(method: &str) -> Reply {
     })
 }
 
-/// The user name in an address.
+/// Returns the localpart of a JID.
 fn name_of(jid: &str) -> &str {
     jid.split('@').next().unwrap_or_default()
 }

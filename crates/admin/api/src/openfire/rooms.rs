@@ -1,4 +1,4 @@
-//! `/chatrooms` and `/chatservices`
+//! The `/chatrooms` and `/chatservices` endpoints.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use super::{
     groups, name_of,
 };
 
-/// Openfire's flags, with their fields in the configuration (XEP-0045 §16.5.3).
+/// Maps Openfire's Boolean room settings to configuration form fields (XEP-0045 §16.5.3).
 const FLAGS: [(&str, &str); 10] = [
     ("persistent", "muc#roomconfig_persistentroom"),
     ("publicRoom", "muc#roomconfig_publicroom"),
@@ -32,7 +32,7 @@ const FLAGS: [(&str, &str); 10] = [
     ("membersOnly", "muc#roomconfig_membersonly"),
     ("moderated", "muc#roomconfig_moderatedroom"),
 ];
-/// The same for texts and numbers.
+/// Maps Openfire's string and numeric room settings to configuration form fields.
 const TEXTS: [(&str, &str); 5] = [
     ("naturalName", "muc#roomconfig_roomname"),
     ("description", "muc#roomconfig_roomdesc"),
@@ -71,7 +71,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
         ("PUT", ["chatrooms", _]) => {
             call.run(ReadRoom { room: room.clone() }).await?;
             if text(body, "roomName").is_some_and(|name| address(call, &name) != room) {
-                return Err(Failure::invalid("The name in the body is not that in the path."));
+                return Err(Failure::invalid("The name in the body does not match the path."));
             }
             change(call, &room, body).await?;
         }
@@ -130,7 +130,7 @@ async fn add_service(call: &Call) -> Result<(), Failure> {
         return Err(Failure::new(
             StatusCode::CONFLICT,
             "AlreadyExistsException",
-            "The service exists.",
+            "The service already exists.",
             &subdomain,
         ));
     }
@@ -192,13 +192,14 @@ async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
     Ok(described)
 }
 
-/// Creates a room, or changes one that exists.
+/// Creates a room, or updates it if it already exists.
 async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
     let jid = address(call, &required(fields, "roomName")?);
     match call.run(ReadRoom { room: jid.clone() }).await {
         Err(failure) if failure.status == StatusCode::NOT_FOUND => {}
         found => return change(call, &jid, found.map(|_| fields)?).await,
     }
+
     let owner = match texts(fields, "owners").unwrap_or_default().first() {
         Some(owner) => call.address(owner),
         None => {
@@ -209,7 +210,7 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
                 .into_iter()
                 .map(|it| it.jid);
             let first = all.min_by_key(|jid| (*jid != call.account("admin"), !jid.ends_with(&call.host)));
-            first.ok_or_else(|| Failure::invalid("The room needs an owner, and the server has no administrator."))?
+            first.ok_or_else(|| Failure::invalid("The room needs an owner, but none was given and the server has no administrator."))?
         }
     };
     call.run(CreateRoom {
@@ -246,7 +247,7 @@ async fn change(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> 
     change_lists(call, room, fields).await
 }
 
-/// The configuration for the fields that a request has.
+/// Translates the request's fields into room configuration values.
 fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
     let flags = FLAGS
         .into_iter()
@@ -260,7 +261,7 @@ fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
         HAS_PASSWORD,
         text(fields, "password").is_some_and(|it| !it.is_empty()).to_string(),
     );
-    // Without occupants, a temporary room would be gone at once.
+    // Force persistence, because an empty temporary room would be destroyed immediately.
     let is_persistent = (FLAGS[0].1, true.to_string());
     let all = flags.chain(values).chain(whois).chain([has_password, is_persistent]);
     let mut settings: BTreeMap<_, _> = all.map(|(field, value)| (field.to_owned(), vec![value])).collect();
@@ -269,7 +270,7 @@ fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
     settings
 }
 
-/// Sets the subject and the lists that a request has.
+/// Applies the subject and affiliation lists, if present in `fields`.
 async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
     let before = call.run(ReadRoom { room: room.to_owned() }).await?.subject;
     if let Some(subject) = text(fields, "subject").filter(|subject| *subject != before) {
@@ -282,7 +283,7 @@ async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Fai
     affiliations::replace(call, room, fields).await
 }
 
-/// Invites a person, or the members of a group. They become members if the room is only for members.
+/// Invites a user or all members of a group. In a members-only room, invitees are also granted membership.
 pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
     let (details, people) = (
         call.run(ReadRoom { room: room.to_owned() }).await?,
@@ -298,6 +299,7 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Fa
             .collect(),
         false => vec![call.address(name)],
     };
+
     for to in invited {
         match people.iter().find(|it| it.jid.eq_ignore_ascii_case(&to)) {
             Some(Affiliated {
@@ -326,7 +328,7 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// All occupants with their real addresses, or only the participants.
+/// Lists all occupants with their real JIDs if `is_all` is set, and only the participants otherwise.
 async fn occupants(call: &Call, room: String, is_all: bool) -> Answer {
     let all = call
         .run(ListOccupants { room: room.clone() })

@@ -1,4 +1,4 @@
-//! Sessions, messages, properties, health, the cluster and the audit log
+//! Endpoints for sessions, messages, properties, health checks, clustering and the audit log.
 
 use axum::http::StatusCode;
 use import::openfire::Counterpart;
@@ -21,7 +21,7 @@ use super::{
     name_of,
 };
 
-/// Entries of the audit log in one answer, unless the request has a limit.
+/// Number of audit log entries returned when the request has no limit.
 const LOG_ENTRIES: usize = 100;
 
 pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
@@ -110,7 +110,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
     Ok(done(method))
 }
 
-/// The server is alive if it answers. `kind` is `liveness` or `readiness`.
+/// Handles a `liveness` or `readiness` probe. Liveness always succeeds, because responding is proof enough.
 pub(super) async fn health(services: &Services, kind: &str) -> Answer {
     let is_good = kind == "liveness"
         || services
@@ -124,7 +124,7 @@ pub(super) async fn health(services: &Services, kind: &str) -> Answer {
     }))
 }
 
-/// The sessions of a bare JID; with an empty one, those of the host.
+/// Returns the sessions for a bare JID, or for the whole host if `jid` is empty.
 async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
     let request = |page| ListSessions {
         host: Some(call.host.clone()),
@@ -172,7 +172,7 @@ async fn sessions(call: &Call, user: Option<&str>) -> Answer {
     Ok(Reply::List(["sessions", "sessions", "session"], described.collect()))
 }
 
-/// The domain, the values that programs have set, and the properties of this server if the caller may read them.
+/// Lists `xmpp.domain`, custom values stored by API clients and, if the caller may read them, Hearth's properties.
 async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     let mut all = vec![("xmpp.domain".to_owned(), call.host.clone())];
     all.extend(
@@ -205,7 +205,7 @@ async fn property(call: &Call, key: &str) -> Result<String, Failure> {
         Failure::new(
             StatusCode::NOT_FOUND,
             "PropertyNotFoundException",
-            "There is no such property.",
+            "Property not found.",
             key,
         )
     };
@@ -213,7 +213,7 @@ async fn property(call: &Call, key: &str) -> Result<String, Failure> {
     Ok(counterpart.map(|it| it.value_there(&value)).unwrap_or(value))
 }
 
-/// Sets a property of this server, by its own name or by Openfire's. Any other name is only stored.
+/// Sets or unsets a property by its Hearth or Openfire name. Unknown names are stored as custom values with no effect.
 async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), Failure> {
     let counterpart = Counterpart::of(key);
     let name = counterpart.map_or_else(|| current_name(key), |it| it.name).to_owned();
@@ -233,6 +233,7 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
             })
             .await;
     }
+
     let Some(value) = value else {
         return call
             .run(UnsetProperty {
@@ -244,7 +245,7 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
             .map(drop);
     };
     let value = counterpart.map_or(Some(value.clone()), |it| it.value_here(&value));
-    let value = value.ok_or_else(|| Failure::invalid("This value has no counterpart here."))?;
+    let value = value.ok_or_else(|| Failure::invalid("This value has no equivalent in Hearth."))?;
     call.run(SetProperty::of(&name, &value)).await.map(drop)
 }
 
@@ -279,7 +280,7 @@ async fn cluster(call: &Call, path: &[&str]) -> Answer {
                 Failure::new(
                     StatusCode::NOT_FOUND,
                     "ClusterNodeNotFoundException",
-                    "There is no such server.",
+                    "Cluster node not found.",
                     id,
                 )
             };
@@ -304,8 +305,9 @@ async fn audit_log(call: &Call) -> Answer {
         number("offset").unwrap_or(0) as usize,
         number("limit").map_or(LOG_ENTRIES, |it| it as usize),
     );
+
     let (mut entries, mut next) = (Vec::new(), Some(String::new()));
-    while let Some(after) = next.filter(|_| entries.len() < offset + limit) {
+    while entries.len() < offset + limit && let Some(after) = next {
         let request = ListAuditLog {
             actor: call
                 .parameter("username")
@@ -320,6 +322,7 @@ async fn audit_log(call: &Call) -> Answer {
         entries.extend(page.entries);
         next = page.next;
     }
+
     let described = entries.into_iter().skip(offset).take(limit).map(|it| -> Value {
         json!({
             "logId": it.id.parse::<i64>().ok(),

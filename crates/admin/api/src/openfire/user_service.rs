@@ -1,4 +1,5 @@
-//! `/userservice`: Openfire's oldest interface. Everything is in the query, and each answer has the status 200.
+//! `/userservice`, Openfire's legacy interface. Arguments are passed as query parameters, and the response status is
+//! always 200.
 
 use ops::{
     accounts::{DeleteAccount, LockAccount, UnlockAccount},
@@ -26,7 +27,7 @@ pub(super) async fn answer(call: Result<Call, Refusal>) -> Reply {
     })
 }
 
-/// Returns names of groups if the request asks for them.
+/// Runs the action selected by `type`. Only the listing actions return group names.
 async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
     let get = |name| call.parameter(name);
     let (jid, contact) = (
@@ -39,6 +40,7 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
         "username": get("username"), "password": get("password"), "name": get("name"), "email": get("email"), "keepProperties": true,
     });
     let item = json!({ "nickname": get("name"), "subscriptionType": get("subscription"), "groups": named });
+
     match get("type").unwrap_or_default() {
         "add" => {
             users::create(call, &user).await?;
@@ -72,7 +74,7 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
             ));
         }
         "usergrouplist" => return call.run(ListGroupsOfAccount { jid }).await.map(Some),
-        _ => return Err(Failure::invalid("The type is unknown.")),
+        _ => return Err(Failure::invalid("Unknown request type.")),
     }
     Ok(None)
 }

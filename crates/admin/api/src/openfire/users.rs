@@ -1,4 +1,4 @@
-//! `/users` and `/lockouts`
+//! The `/users` and `/lockouts` endpoints.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ use super::{
     groups, name_of,
 };
 
-/// Subscriptions by their numbers in Openfire.
+/// Subscription states, indexed by Openfire's numeric `subscriptionType`.
 const SUBSCRIPTIONS: [&str; 4] = ["none", "to", "from", "both"];
 
 pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
@@ -102,6 +102,7 @@ async fn all(call: &Call) -> Answer {
     for [user, name, value] in call.run(ListValuesOfAccounts { host: host.clone() }).await? {
         values.entry(user).or_default().push((name, value));
     }
+
     let search = call.parameter("search").unwrap_or_default().to_lowercase();
     let is_wanted = |(name, value): &(String, String)| {
         call.parameter("propertyKey") == Some(name)
@@ -128,7 +129,7 @@ pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
         call.account(&required(user, "username")?),
         Password::new(required(user, "password")?),
     );
-    // Names such as user1 and userl are usual in programs.
+    // API clients routinely create lookalike names such as `user1` and `userl`.
     call.run(AddAccount {
         jid: jid.clone(),
         password,
@@ -143,7 +144,7 @@ pub(super) async fn change(call: &Call, jid: &str, user: &Value) -> Result<(), F
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
     if text(user, "username").is_some_and(|name| !name.is_empty() && call.account(&name) != jid) {
         return Err(Failure::invalid(
-            "An account cannot be renamed: its contacts and its apps know it by its address.",
+            "An account cannot be renamed, because its contacts and clients identify it by JID.",
         ));
     }
     if let Some(password) = text(user, "password").filter(|password| !password.is_empty()) {
@@ -156,7 +157,8 @@ pub(super) async fn change(call: &Call, jid: &str, user: &Value) -> Result<(), F
     set_details(call, jid, user).await
 }
 
-/// A missing name or mail address stays. Missing properties are deleted, as in Openfire, unless `keepProperties` is set.
+/// Updates the name, email address and properties. An omitted name or email address is left unchanged. As in Openfire,
+/// omitted properties are deleted, unless `keepProperties` is set.
 async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
     let (name, email, owner) = (text(user, "name"), text(user, "email"), jid.to_owned());
     if name.is_some() || email.is_some() {
@@ -167,6 +169,7 @@ async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure
         })
         .await?;
     }
+
     if user.get("keepProperties").is_some() {
         return Ok(());
     }
@@ -213,7 +216,7 @@ pub(super) async fn put_contact(
             return Err(Failure::new(
                 StatusCode::CONFLICT,
                 "UserAlreadyExistsException",
-                "The roster has this contact.",
+                "The contact is already in the roster.",
                 contact,
             ));
         }
@@ -221,18 +224,19 @@ pub(super) async fn put_contact(
             return Err(Failure::new(
                 StatusCode::NOT_FOUND,
                 "UserNotFoundException",
-                "The roster has no such contact.",
+                "The contact is not in the roster.",
                 contact,
             ));
         }
         (before, _) => before.map(|it| (it.name, it.groups)).unwrap_or_default(),
     };
+
     let subscription = match text(item, "subscriptionType").map(|number| number.parse::<usize>().ok()) {
         None => None,
         Some(number) => Some(
             *number
                 .and_then(|it| SUBSCRIPTIONS.get(it))
-                .ok_or_else(|| Failure::invalid("subscriptionType is 0 to 3."))?,
+                .ok_or_else(|| Failure::invalid("subscriptionType must be between 0 and 3."))?,
         ),
     };
     let (name, groups) = (
@@ -249,7 +253,7 @@ pub(super) async fn put_contact(
     .await
 }
 
-/// Removing a contact that is not there is no error.
+/// Removes a roster item. Succeeds if the contact is already absent.
 pub(super) async fn remove_contact(call: &Call, jid: &str, contact: &str) -> Result<(), Failure> {
     match contacts(call, jid)
         .await?

@@ -1,8 +1,8 @@
-//! The data of an account that comes back from a backup.
+//! Restores one account's data from a backup.
 //!
-//! The deletion of an account ends its ties to others: subscriptions, groups and rooms. They come back only for an account
-//! that was deleted since. If it has existed all the time, somebody has ended them on purpose. If it is a newer one, it may
-//! belong to somebody else.
+//! Deleting an account removes its subscriptions, group memberships and room affiliations. These are restored only when
+//! the restore recreates the account. If the account was never deleted, they were removed deliberately; if it was
+//! registered again, it may belong to a different user.
 
 use ops::{lookup::find_account, prelude::*, rooms::domains_of};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
@@ -15,39 +15,42 @@ use uploads::StoreError;
 use super::{messages, room};
 use crate::Extracted;
 
-/// The data was within the quotas when it was stored.
+/// Restores bypass quotas, which the data already satisfied when it was first stored.
 const NO_QUOTA: ListQuota = ListQuota {
     items: usize::MAX,
     bytes: usize::MAX,
 };
-/// Uploaded files read from the database at a time.
+/// Number of uploaded files listed per query.
 const FILES_AT_ONCE: u32 = 200;
 
-/// What a restore does, for the confirmation.
+/// Describes the effects of a restore for the confirmation prompt.
 pub(super) fn effects(exists: bool) -> Vec<Text> {
     if exists {
         return vec![
-            text!("The account exists. Its password and all its present data stay."),
+            text!("The account already exists. Its password and current data are kept."),
             text!(
-                "Missing contacts, blocked addresses, profile data, messages and files are added, also if the user has deleted them."
+                "Missing contacts, blocked JIDs, profile data, messages and files are added, even if the user \
+                 deleted them."
             ),
-            text!("Its devices have to connect again."),
+            text!("Its devices must reconnect."),
         ];
     }
     vec![
-        text!("The account is created with its old password, contacts, groups, rooms, profile, messages and files."),
+        text!("The account is recreated with its previous password, contacts, groups, rooms, profile, messages and \
+             files."),
         locked_note(),
         text!(
-            "Its devices have to log in again. A role as administrator, a second factor and API tokens do not come back."
+            "Its devices must log in again. Administrator roles, two-factor authentication and API tokens are not \
+             restored."
         ),
     ]
 }
 
 fn locked_note() -> Text {
-    text!("The restored account is locked. Unlock it if its user should have access again.")
+    text!("The restored account is locked. Unlock it to give the user access again.")
 }
 
-/// One restore.
+/// State of an account restore in progress.
 struct Restoring<'a> {
     cx: Call<'a>,
     extracted: &'a Extracted,
@@ -59,7 +62,8 @@ struct Restoring<'a> {
     notes: Vec<Text>,
 }
 
-/// Restores an account; `None` if the backup does not have it. The hosts are that of the backup, and the present one.
+/// Restores an account, or returns `None` if it is not in the backup. `old_host` is the host's ID in the backup, and
+/// `host` is its ID in the live database.
 pub(super) async fn restore(
     cx: Call<'_>,
     extracted: &Extracted,
@@ -74,6 +78,7 @@ pub(super) async fn restore(
         Some(present) => (present.id, false),
         None => (create(cx, backup, jid, &old, host).await?, true),
     };
+
     let mut restoring = Restoring {
         cx,
         extracted,
@@ -84,7 +89,8 @@ pub(super) async fn restore(
         notes: Vec::new(),
     };
     let summary = Box::pin(restoring.all_data(was_deleted)).await;
-    // Sessions and caches have the old roster and block list, also after a failure.
+
+    // Sessions and caches now hold a stale roster and blocklist, even if the restore failed partway.
     cx.sessions.close(jid, "The account was restored from a backup.");
     cx.sessions.forget(jid);
     Ok(Some(RestoreReport {
@@ -95,7 +101,7 @@ pub(super) async fn restore(
 
 async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: HostId) -> Result<AccountId, OpsError> {
     let credentials = backup.accounts().credentials(old.id).await?.unwrap_or_default();
-    // It may have been deleted because its user left.
+    // Lock the account, since it may have been deleted because its user left.
     let lock = old
         .lock
         .clone()
@@ -137,8 +143,10 @@ impl Restoring<'_> {
         Ok(text!("contacts: {contacts}, messages: {messages}, files: {files}"))
     }
 
-    /// Adds the missing contacts, and returns their number. The other side has ended its subscriptions, so they come back
-    /// only if they were mutual, with a user of this server who has kept the contact.
+    /// Adds missing roster items and returns how many were added.
+    ///
+    /// Subscriptions were also canceled on the contact's side, so they are restored only if they were mutual and the
+    /// contact is a local user who still lists this account.
     async fn contacts(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
         let (items, _) = self.extracted.storage.roster().load(self.old.id).await?;
         let (cx, mut added, mut unconfirmed) = (self.cx, 0, 0);
@@ -167,7 +175,7 @@ impl Restoring<'_> {
         }
         if unconfirmed > 0 {
             self.notes.push(text!(
-                "Contacts that have to share their presence again: {unconfirmed}."
+                "Contacts who must approve presence sharing again: {unconfirmed}."
             ));
         }
         Ok(added)
@@ -200,7 +208,7 @@ impl Restoring<'_> {
             let old = backup.get(self.old.host, &membership.group).await?;
             let group = cx.storage.groups().get(self.host, &membership.group).await?;
             match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
-                // Its source decides about the members.
+                // Membership is managed by the group's authentication backend.
                 Some(group) if group.source.is_some() => {}
                 Some(group) => _ = cx.storage.groups().add_members(group.number, &[self.id]).await?,
                 None => self
@@ -212,7 +220,7 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Gives the account its affiliations with rooms again, bans included.
+    /// Restores the account's room affiliations, including bans.
     async fn rooms(&mut self) -> Result<(), OpsError> {
         let mut gone = 0;
         for (domain, key) in self
@@ -226,12 +234,12 @@ impl Restoring<'_> {
         }
         if gone > 0 {
             self.notes
-                .push(text!("Rooms of the account that no longer exist: {gone}."));
+                .push(text!("Affiliated rooms that no longer exist: {gone}."));
         }
         Ok(())
     }
 
-    /// Returns `false` if the room is gone, or another one has its address.
+    /// Restores one affiliation. Returns `false` if the room no longer exists or a different room now has its JID.
     async fn affiliate(&self, domain: &str, key: &str) -> Result<bool, OpsError> {
         let (cx, backup) = (self.cx, &self.extracted.storage);
         let (subdomain, name) = RoomService::split_key(key);
@@ -251,6 +259,7 @@ impl Restoring<'_> {
         let Some((old, present)) = rooms.filter(|(old, present)| old.created_at == present.created_at) else {
             return Ok(false);
         };
+
         let is_own = |jid: &str| jid == self.jid.as_str();
         if cx
             .storage
@@ -262,6 +271,7 @@ impl Restoring<'_> {
         {
             return Ok(true);
         }
+
         let mut entries = backup.rooms().affiliations(old.number).await?;
         entries.retain(|entry| is_own(&entry.jid));
         cx.storage
@@ -274,7 +284,7 @@ impl Restoring<'_> {
         Ok(true)
     }
 
-    /// Adds the vCard, the private XML and the PEP nodes that are missing.
+    /// Restores the vCard, private XML and PEP nodes where they are missing.
     async fn profile(&mut self) -> Result<(), OpsError> {
         let (cx, backup) = (self.cx, &self.extracted.storage);
         let (vcards, private) = (cx.storage.vcards(), cx.storage.private());
@@ -285,15 +295,17 @@ impl Restoring<'_> {
             let names = tree::parse(&card, "").map(|card| names_in_vcard(&card));
             vcards.set_names(self.id, &names.unwrap_or_default()).await?;
         }
+
         for (name, namespace, xml) in backup.private().all(self.old.id).await? {
             if private.get(self.id, &name, &namespace).await?.is_none() {
                 private.set(self.id, &name, &namespace, &xml, usize::MAX).await?;
             }
         }
+
         match import::xep0227::load_nodes(backup, self.jid.as_str(), &mut 0).await {
             Err(StorageError::TooLarge { .. }) => self
                 .notes
-                .push(text!("The published data was left out: it is too large.")),
+                .push(text!("PEP data was skipped because it is too large.")),
             nodes => {
                 for mut node in nodes? {
                     for address in node.addresses() {
@@ -308,10 +320,10 @@ impl Restoring<'_> {
         Ok(())
     }
 
-    /// Adds the missing files that have not expired, and returns their number.
+    /// Restores missing uploads that have not expired, and returns how many were added.
     async fn files(&mut self) -> Result<usize, OpsError> {
         if !self.extracted.info.has_files {
-            self.notes.push(text!("This backup has no uploaded files."));
+            self.notes.push(text!("This backup does not include uploaded files."));
         }
         let mut filter = FileFilter {
             account: Some(self.old.id),
@@ -334,7 +346,7 @@ impl Restoring<'_> {
                 match self.file(file).await {
                     Ok(()) => added += 1,
                     Err(StoreError::Incomplete) => lost += 1,
-                    Err(error) => return Err(OpsError::Refused(text!("an uploaded file cannot be stored: {error}"))),
+                    Err(error) => return Err(OpsError::Refused(text!("failed to store an uploaded file: {error}"))),
                 }
             }
         }
@@ -354,7 +366,8 @@ impl Restoring<'_> {
     }
 }
 
-/// Finds the account that has an address, if it is the one that had it in the backup.
+/// Returns the live account for `jid`, provided that it is the same account as in the backup and not a later
+/// registration.
 pub(super) async fn same_account(
     storage: &Storage,
     backup: &Storage,

@@ -1,4 +1,4 @@
-//! The content of a backup, wherever it is. A file in the directory of another server comes over the cluster's link.
+//! Reads a stored backup from any node. A file in a peer's directory is streamed over the cluster link.
 
 use futures_util::{StreamExt, stream};
 use ops::{cluster::BackupPart, prelude::*};
@@ -6,10 +6,11 @@ use storage::{BackupRecord, Storage};
 
 use crate::{Keeper, PART_BYTES, Parts};
 
-/// Answers a node's request; `None` if this server does not have the file. Only listed backups can be read.
+/// Serves a peer's request for a chunk, or returns `None` if this node does not have the file. Only backups in the
+/// backup list can be read.
 ///
 /// # Errors
-/// If the file or the database cannot be read.
+/// Fails if the file or the database cannot be read.
 #[crate::boxed]
 pub async fn read_part_here(part: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
     match storage.backups().get(&part.name).await.map_err(Text::untranslated)? {
@@ -18,6 +19,7 @@ pub async fn read_part_here(part: &BackupPart, storage: &Storage) -> Result<Opti
     }
 }
 
+/// Builds a zero-length read that tests whether a node has the file.
 fn probe(record: &BackupRecord) -> BackupPart {
     BackupPart {
         name: record.name.clone(),
@@ -26,20 +28,22 @@ fn probe(record: &BackupRecord) -> BackupPart {
     }
 }
 
-/// Reads a backup here, or else at a member that has it.
+/// Streams a backup from this node, falling back to a peer that has the file.
 pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<Parts, Text> {
     if let Some(parts) = services.subsystem::<Keeper>().read(record).await? {
         return Ok(parts);
     }
+
     let (live, probe) = (Arc::clone(&services.clustering.live), probe(record));
     let mut answers = live.backup_part(None, probe.clone()).await.into_iter();
     let Some((node, _)) = answers.find(|(_, answer)| matches!(answer, Ok(Some(_)))) else {
         return Err(text!(
-            "no server that answers has the file; {server} wrote it to {place}",
+            "no reachable node has the file; {server} wrote it to {place}",
             server = record.server,
             place = record.place
         ));
     };
+
     let first = BackupPart {
         bytes: PART_BYTES,
         ..probe
@@ -47,7 +51,7 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<P
     let parts = stream::try_unfold((live, first), move |(live, request)| async move {
         let part = match live.backup_part(Some(node), request.clone()).await.pop() {
             Some((_, Ok(Some(part)))) => part,
-            Some((_, Err(why))) => return Err(text!("the server that has the file failed: {why}")),
+            Some((_, Err(why))) => return Err(text!("failed to read from the node that has the file: {why}")),
             _ => return Err(text!("the file is missing")),
         };
         let offset = request.offset + part.len() as u64;
@@ -56,7 +60,7 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<P
     Ok(parts.boxed())
 }
 
-/// Whether a member of the cluster does not see the file of a backup that is in a directory.
+/// Returns whether any cluster member reports that it cannot see the backup file in its directory.
 pub(super) async fn is_hidden_from_a_member(services: &Services, record: &BackupRecord) -> bool {
     let answers = services.clustering.live.backup_part(None, probe(record)).await;
     answers.iter().any(|(_, answer)| matches!(answer, Ok(None)))

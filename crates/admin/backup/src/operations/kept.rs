@@ -1,4 +1,4 @@
-//! Backups that the servers keep, in a directory or a bucket.
+//! Operations on backups stored in a directory or an S3 bucket.
 
 use std::time::Duration;
 
@@ -9,34 +9,34 @@ use storage::{BackupRecord, StorageError};
 use super::content;
 use crate::{BackupList, BackupSettings, Keeper, State};
 
-/// Time after which a backup that is due is overdue.
+/// Grace period before a due backup is reported as overdue.
 const OVERDUE_AFTER: Duration = Duration::from_secs(3600);
 
-/// A backup, or an attempt to make one.
+/// A backup or backup attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Backup {
-    /// Name of its file.
+    /// File name.
     pub name: String,
-    /// Time of its data.
+    /// Point in time that the backup captures.
     pub started_at: Timestamp,
-    /// Its state.
+    /// Current state.
     pub state: BackupState,
-    /// Reason why it has failed, or is damaged.
+    /// Error message, if the backup failed or is damaged.
     #[schema(value_type = Option<String>)]
     pub failure: Option<Text>,
     /// Size in bytes. None if there is no file.
     pub bytes: Option<u64>,
-    /// Name of the server that made it.
+    /// Name of the node that created the backup.
     pub server: String,
-    /// A directory, or s3:// and a bucket.
+    /// Location: a directory, or s3:// followed by a bucket name.
     pub place: String,
-    /// Whether the schedule has started it, and not an administrator.
+    /// Whether the backup was scheduled rather than started by an administrator.
     pub is_scheduled: bool,
-    /// Whether it has the uploaded files. False until it is checked, if the server has only found it.
+    /// Whether uploaded files are included. For a backup discovered on disk, false until it is verified.
     pub has_files: bool,
-    /// Last time at which it was read back and found undamaged.
+    /// Time of the last successful verification.
     pub checked_at: Option<Timestamp>,
-    /// Whether a server writes or checks it now.
+    /// Whether a node is currently writing or verifying the backup.
     pub is_busy: bool,
 }
 
@@ -44,34 +44,34 @@ pub struct Backup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BackupState {
-    /// It is being made.
+    /// In progress.
     Running,
-    /// It was read back to its end, and its hash is right.
+    /// Read back in full, with a matching checksum.
     Good,
-    /// It was not read back yet.
+    /// Not yet verified.
     Unchecked,
-    /// It was not made.
+    /// The attempt produced no file.
     Failed,
-    /// Its file is damaged, or cannot be read.
+    /// The file is corrupt or unreadable.
     Damaged,
 }
 
-/// Say whether the last backup is good. The exit status of the command is 1 if it is not.
+/// Show whether the last backup is good. The command exits with status 1 if it is not.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadLastBackup {}
 
-/// The last backup of the cluster, and the next one.
+/// Status of the cluster's last and next backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LastBackup {
     /// The newest good backup.
     pub good: Option<Backup>,
-    /// The last attempt, if it has failed or is damaged.
+    /// The last attempt, if it failed or is damaged.
     pub failed: Option<Backup>,
-    /// Whether a backup is being made.
+    /// Whether a backup is in progress.
     pub is_running: bool,
-    /// Time of the next automatic backup, which may have passed. None if they are turned off.
+    /// When the next automatic backup is due, possibly in the past. None if automatic backups are disabled.
     pub next_at: Option<Timestamp>,
-    /// Whether that was more than an hour ago.
+    /// Whether the next backup was due more than an hour ago.
     pub is_overdue: bool,
 }
 
@@ -94,34 +94,34 @@ impl Command for ReadLastBackup {
     fn print(&self, last: &LastBackup) -> Printout {
         let next = last
             .next_at
-            .map_or_else(|| "automatic backups are off".to_owned(), time_text);
+            .map_or_else(|| "automatic backups are disabled".to_owned(), time_text);
         let lines = [
             ("last good backup", or_dash(last.good.as_ref().map(Backup::line))),
             ("next backup", next),
         ];
         let failure = match (&last.failed, &last.good) {
             (Some(failed), _) => Some(failed.line()),
-            (None, None) => Some("there is no good backup: make one with `hearth backup now`".to_owned()),
+            (None, None) => Some("there is no good backup: create one with `hearth backup now`".to_owned()),
             (None, Some(_)) => last.is_overdue.then(|| "the next backup is overdue".to_owned()),
         };
         Printout::details(&lines).with_failure(failure)
     }
 }
 
-/// List the backups of all servers, and the attempts that have failed.
+/// List backups and failed attempts on all nodes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListBackups {}
 
-/// The backups of all servers.
+/// Stored backups on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeptBackups {
-    /// The last backup, and the next one.
+    /// Status of the last and next backups.
     pub last: LastBackup,
-    /// Place for new backups: a directory, or s3:// and a bucket.
+    /// Destination for new backups: a directory, or s3:// followed by a bucket name.
     pub place: String,
-    /// Whether the servers of a cluster do not share that place, so that each backup is lost with its server.
+    /// True if the cluster nodes do not share the destination, so that losing a node also loses its backups.
     pub is_on_single_servers: bool,
-    /// The backups, the newest first. The property backup.keep limits their number.
+    /// Backups, newest first. The backup.keep property controls retention.
     pub backups: Vec<Backup>,
 }
 
@@ -158,14 +158,15 @@ impl Command for ListBackups {
     fn print(&self, kept: &KeptBackups) -> Printout {
         let table = Printout::table(
             &kept.backups,
-            ["BACKUP", "BYTES", "SERVER", "PLACE", "STATE"],
+            ["BACKUP", "BYTES", "NODE", "LOCATION", "STATE"],
             |backup| {
                 let (name, server, place) = (backup.name.clone(), backup.server.clone(), backup.place.clone());
                 [name, or_dash(backup.bytes), server, place, backup.verdict()]
             },
         );
         table.with_note(kept.is_on_single_servers.then_some(
-            "each backup is only on the server that made it: set backup.directory to a shared one, or backup.s3_bucket",
+            "each backup exists only on the node that created it: set backup.directory to a shared directory, or \
+             set backup.s3_bucket",
         ))
     }
 }
@@ -173,7 +174,7 @@ impl Command for ListBackups {
 /// Show a backup.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowBackup {
-    /// Its name.
+    /// Backup name.
     pub backup: String,
 }
 
@@ -189,7 +190,7 @@ impl Operation for ShowBackup {
     }
 }
 
-/// Begin to make a backup at the place of the automatic ones. It is then read back and checked.
+/// Start a backup to the same destination as automatic backups. It is verified once written.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartBackup {}
 
@@ -212,10 +213,10 @@ impl Operation for StartBackup {
     }
 }
 
-/// Begin to read a backup again, to check that it is still there and undamaged.
+/// Start verifying that a backup still exists and is intact.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct CheckBackup {
-    /// Its name.
+    /// Backup name.
     pub backup: String,
 }
 
@@ -244,13 +245,13 @@ impl Operation for CheckBackup {
     }
 }
 
-/// Download a backup of the list.
+/// Download a stored backup.
 ///
-/// Only for the command line on the server: with the keys in it, anybody can imitate this server towards its users. If
-/// the response ends early, the backup is not complete.
+/// Only for the command line on the server, because the backup contains keys that can be used to impersonate this
+/// server. If the response is truncated, the backup is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DownloadBackup {
-    /// Its name.
+    /// Backup name.
     pub backup: String,
 }
 
@@ -308,7 +309,7 @@ impl Backup {
         }
     }
 
-    /// The backup in one line, for commands.
+    /// Formats a one-line summary for CLI output.
     #[must_use]
     pub fn line(&self) -> String {
         let size = self.bytes.map(|bytes| format!(", {bytes} bytes")).unwrap_or_default();
@@ -325,19 +326,19 @@ impl Backup {
         let why = or_dash(self.failure.as_ref());
         match self.state {
             BackupState::Running => "running".to_owned(),
-            BackupState::Good => format!("good, checked {}", or_dash(self.checked_at.map(time_text))),
-            BackupState::Unchecked => "not checked".to_owned(),
+            BackupState::Good => format!("good, verified {}", or_dash(self.checked_at.map(time_text))),
+            BackupState::Unchecked => "not verified".to_owned(),
             BackupState::Failed => format!("FAILED: {why}"),
             BackupState::Damaged => format!("NOT USABLE: {why}"),
         }
     }
 }
 
-/// Ends work that has gone on after its request.
+/// Handles the result of a background backup or verification.
 fn report(services: &Services, stored: Result<BackupRecord, StorageError>) {
     match stored {
         Ok(_) => services.subsystem::<Keeper>().wake_job(),
-        Err(error) => tracing::error!(%error, "could not store the state of a backup"),
+        Err(error) => tracing::error!(%error, "failed to save backup state"),
     }
 }
 
@@ -349,13 +350,13 @@ async fn find(cx: Call<'_>, name: &str) -> Result<BackupRecord, OpsError> {
     }
 }
 
-/// Finds a backup whose file was completed.
+/// Looks up a backup, failing unless its file was fully written.
 pub(super) async fn find_file(cx: Call<'_>, name: &str) -> Result<BackupRecord, OpsError> {
     let record = find(cx, name).await?;
     match record.bytes {
         Some(_) => Ok(record),
         None => Err(OpsError::Refused(text!(
-            "the backup {name} has no file: it has failed, or is not complete yet"
+            "backup {name} has no file: it failed or is still in progress"
         ))),
     }
 }

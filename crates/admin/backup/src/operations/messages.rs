@@ -1,13 +1,13 @@
-//! The messages of an account or a room in a backup. They keep their IDs, so clients know those that they have.
+//! Restores an account's or room's messages. Message IDs are preserved, so clients can deduplicate them.
 
 use std::collections::HashSet;
 
 use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, Storage, StorageError, StoredMessage};
 
-/// Messages that one transaction stores, at most. Pages are also limited in bytes.
+/// Maximum number of messages per transaction. Pages also have a size limit in bytes.
 const AT_ONCE: u32 = 200;
 
-/// Adds the archived and the undelivered messages that the new owner lacks. Returns their number.
+/// Copies the archived and undelivered messages that `new` is missing, and returns how many were added.
 pub(super) async fn copy(
     (backup, old): (&Storage, LogOwner),
     (storage, new): (&Storage, LogOwner),
@@ -22,6 +22,7 @@ pub(super) async fn copy(
         let Some(next) = page.next else { break };
         filter.after = Some(next);
     }
+
     let mut after = None;
     loop {
         let page = backup.log().undelivered_page(old, after, AT_ONCE).await?;
@@ -32,7 +33,7 @@ pub(super) async fn copy(
 }
 
 async fn add(storage: &Storage, owner: LogOwner, mut rows: Vec<StoredMessage>) -> Result<usize, StorageError> {
-    // A message that was retracted since has another text now. It must stay so.
+    // Skip existing IDs, so that a message retracted since the backup stays retracted.
     let (mut unknown, mut present): (Vec<LogId>, HashSet<LogId>) =
         (rows.iter().map(|row| row.id).collect(), HashSet::new());
     while !unknown.is_empty() {
@@ -44,6 +45,7 @@ async fn add(storage: &Storage, owner: LogOwner, mut rows: Vec<StoredMessage>) -
     if rows.is_empty() {
         return Ok(0);
     }
+
     let rows = rows.into_iter().map(|row| StoredMessage { owner, ..row });
     let are_new = storage.log().add_backdated(rows.collect()).await?;
     Ok(are_new.into_iter().filter(|is_new| *is_new).count())

@@ -1,11 +1,9 @@
-//! Backup and restore operations for administrators.
+//! Backup and restore operations. This module streams a new backup directly to the caller.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | a backup that goes straight to whoever asks for it | here |
-//! | backups that the servers keep: list, start, check, download | `kept`; reading one that another server has: `content` |
-//! | the restore of one account or room: its plan and its progress | `restore` |
-//! | the data that comes back | `account`, `room`, `messages` |
+//! - `kept`: lists, starts, verifies and downloads stored backups.
+//! - `content`: reads a stored backup, from a peer if necessary.
+//! - `restore`: plans and tracks the restore of a single account or room.
+//! - `account`, `room`, `messages`: copy the restored data.
 
 mod account;
 mod content;
@@ -40,16 +38,16 @@ pub fn declare(table: &mut impl Table) {
     table.add::<ListRestores>();
 }
 
-/// Parts that wait for the reader of a backup.
+/// Number of chunks buffered before the backup waits for its consumer.
 const PARTS_WAITING: usize = 2;
 
-/// Make a backup, as a compressed tar archive. It has the data of this moment.
+/// Create a point-in-time backup as a compressed tar archive.
 ///
-/// Only for the command line on the server: with the keys in it, anybody can imitate this server towards its users. If
-/// the response ends early, the backup is not complete.
+/// Only for the command line on the server, because the backup contains keys that can be used to impersonate this
+/// server. If the response is truncated, the backup is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreateBackup {
-    /// Whether uploaded files are part of it. Default: true.
+    /// Whether to include uploaded files. Default: true.
     pub files: Option<bool>,
 }
 
@@ -60,7 +58,7 @@ impl Operation for CreateBackup {
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
-    /// Only for a refusal. Otherwise the work goes on after `run`, and writes the entry itself.
+    /// Audits denied requests only. An accepted backup outlives `run` and writes its own entry.
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         (!Self::NEEDS.allows(cx.actor.role())).then(|| self.entry())
     }
@@ -78,7 +76,8 @@ impl Operation for CreateBackup {
             let work = contents.write(&sender).err_into();
             services.audit.record_work(&actor, Self::NAME, self.entry(), work).await
         });
-        // The end comes after the outcome is in the audit log: then a command may close the database.
+
+        // End the stream only after the outcome is audited, because the CLI may then close the database.
         let end =
             work.map(|ended| ended.unwrap_or_else(|_| Err(OpsError::Refused(text!("the backup was interrupted")))));
         let failure = end.into_stream().filter_map(|ended| ready(ended.err().map(Err)));
@@ -86,7 +85,8 @@ impl Operation for CreateBackup {
             .map(Ok)
             .chain(failure)
             .boxed();
-        // An error at the start is the response, not a broken file.
+
+        // Wait for the first chunk, so that an early failure yields an error response instead of a truncated file.
         let first = parts.try_next().await?;
         Ok(stream::iter(first.map(Ok)).chain(parts).boxed())
     }
@@ -128,10 +128,10 @@ impl Source for Services {
     }
 }
 
-/// Runs the last step of a restore, and records it.
+/// Runs the last step of a full restore and records it in the audit log.
 ///
 /// # Errors
-/// If the step or the database fails.
+/// Fails if the step fails, or on a database error.
 pub async fn record_restore(
     audit: &Audit,
     actor: &Actor,

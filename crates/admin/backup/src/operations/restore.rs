@@ -1,6 +1,6 @@
-//! The restore of one account or room from a backup, while the servers run.
+//! Online restore of a single account or room.
 //!
-//! It only adds what is missing, and changes nothing that exists. So it loses nothing, and can be repeated.
+//! A restore only adds missing data and never modifies existing data, so it is non-destructive and safe to repeat.
 
 use ops::{Success, lookup::account_address, prelude::*, rooms::locate_room};
 use protocol::Jid;
@@ -9,28 +9,28 @@ use storage::{BackupRecord, ExtractOf, HostId, RestoreRecord, RestoreReport, Roo
 use super::{Backup, account, content, kept::find_file, room};
 use crate::{BackupList, Extracted, Keeper, State, busy_until, while_renewing};
 
-/// Say what the restore of an account or a room would do. Nothing changes.
+/// Preview the restore of an account or room without making changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlanRestore {
-    /// Address of the account or room.
+    /// JID of the account or room.
     pub address: String,
-    /// Name of the backup. Default: the newest good one.
+    /// Backup name. Default: the newest good backup.
     pub backup: Option<String>,
 }
 
-/// What a restore would do, if the backup has the account or room.
+/// Preview of a restore, assuming that the backup contains the account or room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestorePlan {
-    /// Address of the account or room.
+    /// JID of the account or room.
     pub address: String,
-    /// The backup.
+    /// The backup to restore from.
     pub backup: Backup,
-    /// Whether the account or room exists. The restore then needs `merge`.
+    /// Whether the account or room already exists, in which case the restore requires `merge`.
     pub exists: bool,
-    /// Set if it was created after the backup, so that it may belong to somebody else.
+    /// Set if the account or room was created after the backup and may have a different owner.
     #[schema(value_type = Option<String>)]
     pub warning: Option<Text>,
-    /// The effects, as sentences.
+    /// Human-readable descriptions of what the restore will do.
     #[schema(value_type = Vec<String>)]
     pub effects: Vec<Text>,
 }
@@ -54,7 +54,8 @@ impl Operation for PlanRestore {
             exists,
             warning: is_newer.then(|| {
                 text!(
-                    "{address} was created after this backup. If it belongs to other people now, they get the old messages.",
+                    "{address} was created after this backup. If it now belongs to different users, they will see \
+                     the old messages.",
                     address = target.jid
                 )
             }),
@@ -66,14 +67,14 @@ impl Operation for PlanRestore {
     }
 }
 
-/// Begin to restore one account or room from a backup. Only what is missing is added.
+/// Start restoring one account or room from a backup. Only missing data is added.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct StartRestore {
-    /// Address of the account or room.
+    /// JID of the account or room.
     pub address: String,
-    /// Name of the backup. Default: the newest good one.
+    /// Backup name. Default: the newest good backup.
     pub backup: Option<String>,
-    /// Add to the account or room if it exists. Without this, the restore is refused then.
+    /// Merge into the account or room if it already exists, instead of rejecting the restore.
     #[serde(default)]
     pub merge: bool,
 }
@@ -81,19 +82,19 @@ pub struct StartRestore {
 /// A restore of one account or room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restore {
-    /// Its start, which also identifies it.
+    /// Start time, which also identifies the restore.
     pub started_at: Timestamp,
-    /// Address of the account or room.
+    /// JID of the account or room.
     pub address: String,
-    /// Name of the backup.
+    /// Backup name.
     pub backup: String,
-    /// What came back. None while it runs, and after a failure.
+    /// Summary of the restored data. None while the restore is running, or if it failed.
     #[schema(value_type = Option<String>)]
     pub summary: Option<Text>,
-    /// What was left out, or is different now.
+    /// Notes about data that was skipped or changed.
     #[schema(value_type = Vec<String>)]
     pub notes: Vec<Text>,
-    /// Reason why it has failed.
+    /// Error message, if the restore failed.
     #[schema(value_type = Option<String>)]
     pub failure: Option<Text>,
 }
@@ -113,8 +114,9 @@ impl Operation for StartRestore {
         let (backup, target) = (choose(cx, self.backup).await?, Target::find(cx, &self.address).await?);
         target.require_free(self.merge)?;
         if cx.call(ListRestores {}).await?.restores.iter().any(Restore::is_running) {
-            return Err(OpsError::Refused(text!("another restore is running: wait for it")));
+            return Err(OpsError::Refused(text!("another restore is in progress: wait for it to finish")));
         }
+
         let record = RestoreRecord {
             started_at: cx.now(),
             backup: backup.name.clone(),
@@ -123,30 +125,31 @@ impl Operation for StartRestore {
             busy_until: busy_until(&cx.storage),
         };
         cx.storage.backups().add_restore(&record).await?;
+
         let (services, actor, started_at) = (Services::clone(&cx), cx.actor.clone(), record.started_at);
         tokio::spawn(async move {
             let list = services.storage.backups();
             let work = restore(&services, &actor, &backup, target, self.merge);
             let outcome = while_renewing(work, || list.renew_restore(started_at, busy_until(&services.storage))).await;
             if let Err(why) = &outcome {
-                tracing::warn!(backup = backup.name, "a restore has failed: {why}");
+                tracing::warn!(backup = backup.name, "restore failed: {why}");
             }
             if let Err(error) = list.end_restore(started_at, &outcome).await {
-                tracing::error!(%error, "could not store the outcome of a restore");
+                tracing::error!(%error, "failed to save restore outcome");
             }
         });
         Ok(Restore::of(record, cx.now()))
     }
 }
 
-/// List the last ten restores of single accounts and rooms.
+/// List the ten most recent account and room restores.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListRestores {}
 
-/// The last restores of single accounts and rooms.
+/// Recent account and room restores.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreList {
-    /// The restores, the newest first.
+    /// Restores, newest first.
     pub restores: Vec<Restore>,
 }
 
@@ -165,7 +168,7 @@ impl Operation for ListRestores {
 }
 
 impl Restore {
-    /// Whether it has not ended yet.
+    /// Returns whether the restore has neither succeeded nor failed yet.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.summary.is_none() && self.failure.is_none()
@@ -179,7 +182,7 @@ impl Restore {
             None => (
                 None,
                 Vec::new(),
-                Some(text!("the server stopped meanwhile: restore it again")),
+                Some(text!("the node stopped during the restore: run it again")),
             ),
         };
         Self {
@@ -193,7 +196,7 @@ impl Restore {
     }
 }
 
-/// The backup with this name, or the newest good one.
+/// Returns the named backup, defaulting to the newest good one.
 async fn choose(cx: Call<'_>, name: Option<String>) -> Result<BackupRecord, OpsError> {
     if let Some(name) = name {
         return find_file(cx, &name).await;
@@ -202,12 +205,12 @@ async fn choose(cx: Call<'_>, name: Option<String>) -> Result<BackupRecord, OpsE
     good.ok_or_else(|| OpsError::Refused(text!("there is no good backup")))
 }
 
-/// An address at which an account or a room can be restored.
+/// The account or room to restore, resolved against the live database.
 struct Target {
     jid: Jid,
     kind: Kind,
     subject: ExtractOf,
-    /// Creation time of the account or room that has the address now.
+    /// Creation time of the existing account or room with this JID, if any.
     created_at: Option<Timestamp>,
 }
 
@@ -220,7 +223,7 @@ impl Target {
     async fn find(cx: Call<'_>, address: &str) -> Result<Self, OpsError> {
         let unknown = || {
             OpsError::Field(text!(
-                "write the whole address of an account or a room at a domain of this server, such as alice@example.org"
+                "enter the complete JID of an account or room on this server, such as alice@example.org"
             ))
         };
         let (jid, localpart) = account_address(address).map_err(|_| unknown())?;
@@ -237,6 +240,7 @@ impl Target {
                 created_at: account.map(|account| account.created_at),
             });
         }
+
         let service = match locate_room(cx, address).await {
             Err(OpsError::NoRoom(_)) => return Err(unknown()),
             located => located?.1,
@@ -261,7 +265,7 @@ impl Target {
     fn require_free(&self, may_merge: bool) -> Result<(), OpsError> {
         match self.created_at {
             Some(_) if !may_merge => Err(OpsError::Refused(text!(
-                "{address} exists: confirm that the data of the backup is added to it",
+                "{address} already exists: confirm that the backup should be merged into it",
                 address = self.jid
             ))),
             _ => Ok(()),
@@ -269,7 +273,7 @@ impl Target {
     }
 }
 
-/// Reads the whole backup, and only then changes something.
+/// Extracts and restores the target. The whole backup is read before any live data changes.
 async fn restore(
     services: &Services,
     actor: &Actor,
@@ -287,7 +291,7 @@ async fn restore(
     services.call(actor, request).await.map_err(|error| error.text())
 }
 
-/// Store the data of an account or a room that was read from a backup.
+/// Internal operation that writes an extracted account or room to the live database.
 struct PutBack {
     extracted: Extracted,
     address: String,
@@ -315,9 +319,10 @@ impl Operation for PutBack {
 
 impl PutBack {
     async fn store(&self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
-        // Somebody may have taken the address while the backup was read.
+        // The JID may have been registered while the backup was being read.
         let target = Target::find(cx, &self.address).await?;
         target.require_free(self.may_merge)?;
+
         let (ExtractOf::Account { host, .. } | ExtractOf::Room { host, .. }) = &target.subject;
         let report = match (self.extracted.storage.hosts().find(host).await?, &target.kind) {
             (None, _) => None,
@@ -330,7 +335,7 @@ impl PutBack {
         };
         report.ok_or_else(|| {
             OpsError::Refused(text!(
-                "this backup does not have {address}: check the address, or choose another backup",
+                "this backup does not contain {address}: check the JID or choose another backup",
                 address = target.jid
             ))
         })

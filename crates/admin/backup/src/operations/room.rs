@@ -1,5 +1,4 @@
-//! The data of a room that comes back from a backup. It is written to the database; a running room then reads itself
-//! again.
+//! Restores one room's data from a backup. The data is written to the database, and an active room is then reloaded.
 
 use std::collections::HashSet;
 
@@ -13,23 +12,24 @@ use storage::{HostId, RestoreReport, RoomConfig, RoomNumber, RoomService, Storag
 
 use super::{account::same_account, messages};
 
-/// What a restore does, for the confirmation.
+/// Describes the effects of a restore for the confirmation prompt.
 pub(super) fn effects(exists: bool) -> Vec<Text> {
     if exists {
         return vec![
-            text!("The room exists. Its configuration, its subject, and its present members and messages stay."),
+            text!("The room already exists. Its current configuration, subject, members and messages are kept."),
             text!(
-                "Missing owners, administrators, members, bans and messages are added, also if somebody has removed them."
+                "Missing owners, administrators, members, bans and messages are added, even if they were removed \
+                 deliberately."
             ),
         ];
     }
     vec![
-        text!("The room is created with its old configuration, subject, owners, members, bans and messages."),
-        text!("Its webhooks and the list of its visits do not come back."),
+        text!("The room is recreated with its previous configuration, subject, owners, members, bans and messages."),
+        text!("Its webhooks and visit history are not restored."),
     ]
 }
 
-/// Restores a room; `None` if the backup does not have it. The host is that of the backup.
+/// Restores a room, or returns `None` if it is not in the backup. `old_host` is the host's ID in the backup.
 pub(super) async fn restore(
     cx: Call<'_>,
     backup: &Storage,
@@ -48,9 +48,10 @@ pub(super) async fn restore(
         Some(present) => present.number,
         None => create(cx, jid, service, &old, &mut notes).await?,
     };
+
     let affiliations = affiliations(cx, backup, (old.number, room), &mut notes).await?;
     groups(cx, backup, (old_host, old.number), (service.host, room), &mut notes).await?;
-    // Bans apply before the messages are there.
+    // Reload now, so that bans take effect before the messages become readable.
     reload(cx, jid).await;
     let messages = messages::copy((backup, old.number.into()), (&cx.storage, room.into())).await?;
     reload(cx, jid).await;
@@ -68,10 +69,11 @@ async fn create(
     let rooms = cx.storage.rooms();
     if !old.config.is_persistent {
         notes.push(text!(
-            "The room was temporary. It is permanent now, because it would otherwise end at once."
+            "The room was temporary. It has been made persistent so that it is not destroyed immediately."
         ));
     }
-    // Without a creator, it counts for nobody's quota.
+
+    // Use an empty creator so that the room does not count against any user's quota.
     let created = rooms
         .create(
             service.clone(),
@@ -80,7 +82,8 @@ async fn create(
             &permanent(&old.config),
         )
         .await?;
-    let room = created.ok_or_else(|| OpsError::Refused(text!("somebody has just created a room at this address")))?;
+    let room = created.ok_or_else(|| OpsError::Refused(text!("a room with this JID was just created")))?;
+    // Remove the placeholder creator's affiliation.
     rooms.set_affiliations(room, &[], &[String::new()]).await?;
     cx.storage
         .backups()
@@ -93,16 +96,19 @@ async fn create(
     Ok(room)
 }
 
-/// The configuration of a room that is open, and stays without people.
+/// Returns `config` with the room unlocked and made persistent.
 fn permanent(config: &RoomConfig) -> RoomConfig {
     const PERSISTENT: &str = "muc#roomconfig_persistentroom";
     let form = tree::parse(&config.settings, "")
         .ok()
         .and_then(|form| Form::parse(&form));
-    let form = form.filter(|_| !config.is_persistent).map(|mut form| {
-        form.fields.retain(|field| field.var.as_deref() != Some(PERSISTENT));
-        form.field(Field::new(PERSISTENT, FieldKind::Boolean).value("1"))
-    });
+    let form = match form {
+    Some(mut form) if !config.is_persistent => {
+    form.fields.retain(|field| field.var.as_deref() != Some(PERSISTENT));
+    Some(form.field(Field::new(PERSISTENT, FieldKind::Boolean).value("1")))
+    }
+    _ => None,
+    };
     RoomConfig {
         is_persistent: true,
         is_locked: false,
@@ -114,7 +120,7 @@ fn permanent(config: &RoomConfig) -> RoomConfig {
     }
 }
 
-/// Adds the missing affiliations with the titles of their users, and returns their number.
+/// Restores missing affiliations and those users' hats. Returns the number of affiliations added.
 async fn affiliations(
     cx: Call<'_>,
     backup: &Storage,
@@ -137,19 +143,22 @@ async fn affiliations(
         }
     }
     rooms.set_affiliations(room, &added, &[]).await?;
+
     let users: HashSet<&str> = added.iter().map(|entry| entry.jid.as_str()).collect();
     let mut hats = backup.rooms().hats(old).await?;
     hats.retain(|hat| users.contains(hat.jid.as_str()));
     let mut wearers: Vec<String> = hats.iter().map(|hat| hat.jid.clone()).collect();
     wearers.dedup();
     rooms.set_hats(room, &wearers, &hats).await?;
+
     if gone > 0 {
-        notes.push(text!("Affiliations of deleted accounts that were left out: {gone}."));
+        notes.push(text!("Affiliations skipped because the account was deleted: {gone}."));
     }
     Ok(added.len())
 }
 
-/// Whether an address had an account here that was deleted since. Whoever gets its name must not get its rights.
+/// Returns whether the JID belonged to a local account that has since been deleted. A later holder of the name must not
+/// inherit its privileges.
 pub(super) async fn is_deleted_account(
     storage: &Storage,
     backup: &Storage,
@@ -161,7 +170,7 @@ pub(super) async fn is_deleted_account(
     Ok(backup.hosts().find(jid.domain()).await?.is_some() && same_account(storage, backup, &jid).await?.is_none())
 }
 
-/// Adds the missing affiliations of groups.
+/// Restores missing group affiliations.
 async fn groups(
     cx: Call<'_>,
     backup: &Storage,
@@ -191,7 +200,7 @@ async fn groups(
     Ok(())
 }
 
-/// Finds a room that is not destroyed.
+/// Looks up a room, ignoring destroyed ones.
 pub(super) async fn find(
     storage: &Storage,
     service: &RoomService,
@@ -203,6 +212,6 @@ pub(super) async fn find(
 
 pub(super) async fn reload(cx: Call<'_>, room: &Jid) {
     if let Err(error) = cx.rooms.reload(room).await {
-        tracing::debug!(%room, %error, "a restored room was not reloaded; it is read when it is used");
+        tracing::debug!(%room, %error, "failed to reload restored room; it will be loaded on next use");
     }
 }

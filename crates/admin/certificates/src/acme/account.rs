@@ -1,4 +1,4 @@
-//! Account at a certificate authority (RFC 8555 §7.3).
+//! ACME accounts (RFC 8555 §7.3).
 
 use std::sync::Arc;
 
@@ -16,23 +16,23 @@ pub(super) struct Account {
     pub(super) client: Client,
 }
 
-/// Parameters of a new account. Creating it accepts the authority's terms of service.
+/// Parameters for registering an account. Registration accepts the CA's terms of service.
 pub(super) struct NewAccount<'a> {
-    /// URL of the authority's ACME directory.
+    /// The CA's ACME directory URL.
     pub(super) directory: &'a str,
-    /// Mail address for notices from the authority; may be empty.
+    /// Email address for notices from the CA. May be empty.
     pub(super) contact: &'a str,
-    /// External account binding, if the authority requires one.
+    /// External account binding, if the CA requires one.
     pub(super) binding: Option<ExternalAccountBinding>,
 }
 
-/// External account binding (§7.3.4): links the new account to an existing customer account at the authority.
+/// External account binding (§7.3.4), which links the new account to an existing customer account with the CA.
 pub(super) struct ExternalAccountBinding {
     id: String,
     key: Vec<u8>,
 }
 
-/// Stored form of an account: its credentials and the contact last sent to the authority.
+/// Persisted account state: the credentials and the contact last sent to the CA.
 #[derive(Serialize, Deserialize)]
 struct StoredAccount {
     contact: String,
@@ -40,17 +40,17 @@ struct StoredAccount {
 }
 
 impl ExternalAccountBinding {
-    /// Parses the key ID and the base64url key that the authority issued. `None` if the key is not valid.
+    /// Parses the key ID and base64url key issued by the CA. Returns `None` if the key is invalid.
     pub(super) fn parse(id: &str, key: &str) -> Option<Self> {
         binding_key(key).map(|key| Self { id: id.to_owned(), key })
     }
 }
 
 impl Account {
-    /// Creates an account. Also returns its credentials, which must be stored secretly.
+    /// Registers an account and returns it with its serialized credentials, which must be kept secret.
     ///
     /// # Errors
-    /// If the authority refuses.
+    /// Fails if the CA rejects the registration.
     pub(super) async fn create(new: NewAccount<'_>, tls: Arc<ClientConfig>) -> Result<(Self, Vec<u8>), Failure> {
         let client = Client::new(tls);
         let address = mail(new.contact);
@@ -68,6 +68,7 @@ impl Account {
             .create(&request, new.directory.to_owned(), binding.as_ref())
             .await;
         let (account, credentials) = made.map_err(|error| client.failure(error))?;
+
         let kept = StoredAccount {
             contact: new.contact.to_owned(),
             credentials,
@@ -76,11 +77,11 @@ impl Account {
         Ok((Self { account, client }, kept))
     }
 
-    /// Opens an account from stored credentials. If `contact` has changed, updates it at the authority and returns new
-    /// credentials to store.
+    /// Opens an account from stored credentials. If `contact` has changed, updates it with the CA and also returns the
+    /// new serialized state to store.
     ///
     /// # Errors
-    /// If the authority does not answer or no longer knows the account.
+    /// Fails if the CA is unreachable or no longer recognizes the account.
     pub(super) async fn restore(
         kept: &[u8],
         contact: &str,
@@ -94,6 +95,7 @@ impl Account {
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));
         let account = builder.from_credentials(found.credentials).await;
         let account = account.map_err(|error| client.failure(error))?;
+
         let mut updated = None;
         if found.contact != contact {
             let address = mail(contact);
@@ -112,7 +114,7 @@ impl Account {
 }
 
 impl Client {
-    /// Converts an error and adds the `Retry-After` of the last response.
+    /// Converts an error, attaching the last response's `Retry-After`.
     pub(super) fn failure(&self, error: impl Into<Failure>) -> Failure {
         Failure {
             retry_after: self.retry_after(),

@@ -1,5 +1,4 @@
-//! `/.well-known/acme-challenge/{token}`: answers to the http-01 challenges of certificate authorities (RFC 8555 §8.3).
-//! Serves nothing else.
+//! Serves http-01 challenge responses at `/.well-known/acme-challenge/{token}` (RFC 8555 §8.3), and nothing else.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,12 +21,12 @@ struct ChallengeState {
     lookups: Arc<Semaphore>,
 }
 
-/// Concurrent lookups; each is a query to the database, which others need too.
+/// Limits concurrent lookups so that challenge requests cannot monopolize the database.
 const LOOKUPS_MAX: usize = 4;
-/// Longest token in characters; those of authorities have 43.
+/// Maximum token length. CAs issue 43-character tokens.
 const TOKEN_CHARS_MAX: usize = 128;
 
-/// Limits for the challenge listener, which is open to everybody.
+/// Limits for the challenge listener, which is publicly reachable.
 pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
     connections: 64,
     connections_per_address: 16,
@@ -36,7 +35,7 @@ pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
     connection_timeout: Duration::from_secs(15),
 };
 
-/// Router for the challenge path; methods other than GET and HEAD get 405, other paths 404.
+/// Builds the challenge router. Methods other than GET and HEAD get 405, and other paths get 404.
 pub fn challenge_router(answers: Acme) -> Router {
     let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
     Router::new()
@@ -53,7 +52,7 @@ async fn challenge(State(state): State<ChallengeState>, token: Result<Path<Strin
     respond(state.answers.challenge(&token).await)
 }
 
-/// The response for the key authorization of a token (RFC 8555 §8.1).
+/// Converts the result of a key authorization lookup (RFC 8555 §8.1) into a response.
 fn respond(answer: Result<Option<String>, OpsError>) -> Response {
     tracing::debug!(target: "acme", is_known = matches!(answer, Ok(Some(_))), "ACME challenge requested");
     match answer {
@@ -61,13 +60,13 @@ fn respond(answer: Result<Option<String>, OpsError>) -> Response {
         Ok(Some(answer)) => ([(CONTENT_TYPE, "application/octet-stream")], answer).into_response(),
         Ok(None) => StatusCode::NOT_FOUND.into_response(),
         Err(error) => {
-            tracing::warn!(target: "acme", %error, "could not read the answer to an ACME challenge");
+            tracing::warn!(target: "acme", %error, "failed to read ACME challenge response");
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
     }
 }
 
-/// Checks for base64url (§8.3) of a sensible length.
+/// Returns whether `text` is base64url (§8.3) of a plausible length.
 fn is_token(text: &str) -> bool {
     let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     (1..=TOKEN_CHARS_MAX).contains(&text.len()) && text.bytes().all(is_base64url)

@@ -1,4 +1,4 @@
-//! HTTPS client for authorities. Follows no redirects; each request is limited in time and size.
+//! HTTPS client for ACME. Redirects are not followed, and every request has a timeout and a response size limit.
 
 use std::{
     future::Future,
@@ -17,20 +17,20 @@ use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 
-/// Timeout of a request, DNS lookup included.
+/// Request timeout, including DNS resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Largest response body in bytes; certificate chains have a few KiB.
+/// Response body limit. Certificate chains are only a few KiB.
 const BODY_BYTES_MAX: usize = 512 * 1024;
-/// Name of this program, for the `User-Agent` of every request.
+/// Product token for the `User-Agent` header.
 const PROGRAM: &str = concat!("hearth/", env!("CARGO_PKG_VERSION"));
-/// Longest `Retry-After` that is respected.
+/// Longer `Retry-After` values are clamped to this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// HTTPS client. Clones share the last `Retry-After`.
 #[derive(Clone)]
 pub(super) struct Client {
     http: transport::http_client::Client,
-    /// `Retry-After` of the last response, if that was an error.
+    /// `Retry-After` from the last response, if it was an error.
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
 
@@ -44,12 +44,12 @@ impl Client {
         }
     }
 
-    /// `Retry-After` of the last response, if that was an error.
+    /// Returns the `Retry-After` from the last response, if it was an error.
     pub(super) fn retry_after(&self) -> Option<Duration> {
         *self.retry_after.lock()
     }
 
-    /// Fetches this URL.
+    /// Fetches `url`, treating any non-2xx status as an error.
     pub(super) async fn get(&self, url: &str) -> Outcome<Bytes> {
         let request = Request::get(url).body(BodyWrapper::<Bytes>::default())?;
         let answer = self.send(request).await?;
@@ -58,7 +58,7 @@ impl Client {
         }
         Err(match serde_json::from_slice::<Problem>(answer.body()) {
             Ok(problem) if problem.r#type.is_some() || problem.detail.is_some() => Error::Api(problem),
-            _ => other(format!("{url} answered {}", answer.status())),
+            _ => other(format!("{url} returned {}", answer.status())),
         })
     }
 
@@ -68,16 +68,18 @@ impl Client {
         if uri.scheme_str() != Some("https") {
             return Err(other(format!("{uri} is not an https URL")));
         }
+
         let agent = user_agent(request.headers().get(USER_AGENT));
         request.headers_mut().insert(USER_AGENT, agent);
         let response = self.http.fetch(request, REQUEST_TIMEOUT, BODY_BYTES_MAX).await;
         let (parts, body) = response.map_err(|error| other(error.to_string()))?.into_parts();
+
         let is_error = parts.status.is_client_error() || parts.status.is_server_error();
-        let retry_after = parts.headers.get(RETRY_AFTER).filter(|_| is_error);
+        let retry_after = if is_error { parts.headers.get(RETRY_AFTER) } else { None };
         *self.retry_after.lock() = retry_after.and_then(|value| parse_retry_after(value, SystemTime::now()));
         let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         if is_error && !kind.is_some_and(|kind| kind.contains("json")) {
-            return Err(other(format!("{} answered {}", authority(&uri), parts.status)));
+            return Err(other(format!("{} returned {}", authority(&uri), parts.status)));
         }
         Ok(Response::from_parts(parts, body))
     }
@@ -93,15 +95,15 @@ impl HttpClient for Client {
     }
 }
 
-/// `User-Agent` with this program first, and then the library that made the request (RFC 8555 §6.1). Some authorities
-/// refuse requests without it.
+/// Builds a `User-Agent` that names Hearth, then the ACME library (RFC 8555 §6.1). Some CAs reject requests without
+/// one.
 fn user_agent(library: Option<&HeaderValue>) -> HeaderValue {
     let library = library.and_then(|value| value.to_str().ok()).unwrap_or_default();
     let agent = format!("{PROGRAM} {library}");
     HeaderValue::from_str(agent.trim_end()).unwrap_or_else(|_| HeaderValue::from_static(PROGRAM))
 }
 
-/// Host and port of a URL.
+/// Returns the URL's host and port, for error messages.
 fn authority(uri: &Uri) -> &str {
     uri.authority().map_or("(no host)", |authority| authority.as_str())
 }

@@ -1,45 +1,43 @@
-//! Errors of a certificate authority, as text for operators.
+//! Converts ACME errors into messages for administrators.
 
 use std::time::Duration;
 
 use i18n::{Text, text};
 use instant_acme::{Error, Problem, Subproblem};
 
-/// A failed request or order, described for the operator.
+/// A failed ACME request or order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
-    /// Kind of failure.
     pub(super) kind: Kind,
-    /// Reason, as a clause; the authority's own text if it sent one.
+    /// A sentence fragment that explains the failure, quoting the CA where possible.
     pub(super) why: Text,
-    /// Delay that the authority asked for (`Retry-After`, RFC 8555 §6.6).
+    /// Delay requested by the CA (`Retry-After`, RFC 8555 §6.6).
     pub(super) retry_after: Option<Duration>,
-    /// Names that the authority refused or could not validate, if it said which.
+    /// DNS names that the CA rejected or could not validate, if it identified them.
     pub(super) names: Vec<String>,
 }
 
-/// Kinds of failures that need different reactions.
+/// Distinguishes failures that need special handling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// No special reaction.
     Other,
-    /// The authority no longer knows the account.
+    /// The CA no longer recognizes the account.
     NoAccount,
 }
 
 /// Prefix of ACME problem types (RFC 8555 §6.7).
 const TYPE_PREFIX: &str = "urn:ietf:params:acme:error:";
-/// Longest reason in characters; longer ones are cut, because they are stored and shown.
+/// Reasons are stored and displayed, so they are truncated to this length.
 const CHARS_MAX: usize = 800;
 
 impl Failure {
-    /// Failure without a special reaction; the reason is a clause.
+    /// Creates a generic failure from an untranslated sentence fragment.
     pub(super) fn new(why: impl Into<String>) -> Self {
         let why: String = why.into();
         Self::translatable(Text::untranslated(why))
     }
 
-    /// Like [`Self::new`], for a reason in Hearth's own words. Only one that needs no truncation stays translatable.
+    /// Like [`Self::new`], but for Hearth's own messages. A message that has to be truncated loses its translation.
     pub(super) fn translatable(why: Text) -> Self {
         let english = why.to_string();
         let shown = bounded(&english);
@@ -55,9 +53,8 @@ impl Failure {
         }
     }
 
-    /// Timeout: the authority did not finish in time.
     pub(super) fn timed_out() -> Self {
-        Self::translatable(text!("the certificate authority did not finish in time"))
+        Self::translatable(text!("timed out waiting for the CA"))
     }
 
     pub(super) fn from_problem(problem: &Problem) -> Self {
@@ -77,7 +74,7 @@ impl Failure {
         }
     }
 
-    /// Failure of an order because of these names.
+    /// Creates the failure for an order in which the given names failed validation.
     pub(super) fn of_names(refused: &[(String, Problem)]) -> Self {
         if refused.is_empty() {
             return Self::translatable(text!("the CA rejected the order without giving a reason"));
@@ -115,7 +112,7 @@ impl From<Error> for Failure {
 /// Formats a problem document: `rateLimited: too many certificates already issued (example.org: …)`
 fn describe(problem: &Problem) -> String {
     let reason = reason(problem.r#type.as_deref(), problem.detail.as_deref());
-    let mut text = reason.unwrap_or_else(|| "the authority gave no reason".to_owned());
+    let mut text = reason.unwrap_or_else(|| "the CA gave no reason".to_owned());
     let parts: Vec<String> = problem.subproblems.iter().filter_map(describe_part).collect();
     if !parts.is_empty() {
         text += &format!(" ({})", parts.join("; "));
@@ -123,7 +120,7 @@ fn describe(problem: &Problem) -> String {
     text
 }
 
-/// Formats the problem of one identifier (RFC 8555 §6.7.1).
+/// Formats a per-identifier subproblem (RFC 8555 §6.7.1).
 fn describe_part(problem: &Subproblem) -> Option<String> {
     let why = reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
     Some(match &problem.identifier {
@@ -132,7 +129,7 @@ fn describe_part(problem: &Subproblem) -> Option<String> {
     })
 }
 
-/// Type and detail of a problem, if it has one of them.
+/// Joins a problem's type and detail. Returns `None` if both are empty.
 fn reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
     let kind = kind.unwrap_or_default();
     let kind = kind.strip_prefix(TYPE_PREFIX).unwrap_or(kind);
@@ -144,7 +141,7 @@ fn reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
     }
 }
 
-/// Puts the text on one line and limits its length.
+/// Replaces control characters with spaces and truncates the result.
 fn bounded(why: &str) -> String {
     let mut text: String = why
         .chars()

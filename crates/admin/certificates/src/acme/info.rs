@@ -1,86 +1,86 @@
-//! State of automatic certificate orders.
+//! ACME status as reported to administrators.
 
 use ops::{certificates::Severity, prelude::*};
 
-/// Requirements of a certificate authority (RFC 8555 §7.1.1).
+/// A CA's requirements for new accounts (RFC 8555 §7.1.1).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AcmeDirectory {
-    /// URL of the terms of service; empty: none.
+    /// Terms of service URL, or empty if the CA has none.
     pub terms: String,
-    /// Whether the authority requires external account binding (§7.3.4).
+    /// Whether the CA requires external account binding (§7.3.4).
     pub needs_binding: bool,
 }
 
-/// ACME settings, and the state of each host's certificate.
+/// ACME configuration and the status of each host's certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AcmeOverview {
-    /// Whether certificates are ordered.
+    /// Whether ACME is enabled.
     pub enabled: bool,
-    /// URL of the authority's directory.
+    /// The CA's ACME directory URL.
     pub directory_url: String,
-    /// Address for messages from the authority.
+    /// Email address for notices from the CA.
     pub contact: String,
-    /// Hosts to order certificates for. Empty: all hosts.
+    /// Hosts to order certificates for. Empty means all hosts.
     pub wanted_hosts: Vec<String>,
-    /// Key ID for external account binding. Empty: not used.
+    /// Key ID for external account binding (EAB). Empty if EAB is not used.
     pub eab_key_id: String,
-    /// Consent to the authority's terms.
+    /// Record of who accepted the CA's terms of service.
     pub consent: Option<Consent>,
-    /// Whether the server that handles this request answers ACME challenges itself.
+    /// Whether the node handling this request serves ACME challenges.
     pub answers_challenges: bool,
-    /// State of all enabled hosts.
+    /// Status of each enabled host.
     pub hosts: Vec<OrderedHost>,
 }
 
-/// Consent to an authority's terms.
+/// Acceptance of a CA's terms of service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Consent {
-    /// URL of the terms. Empty if the authority has none.
+    /// Terms of service URL. Empty if the CA has none.
     pub terms: String,
-    /// Administrator, token or program that agreed.
+    /// The administrator, token or process that accepted the terms.
     pub by: String,
-    /// Time of the consent.
+    /// When the terms were accepted.
     pub at: Timestamp,
 }
 
-/// State of one host's certificate.
+/// ACME status of one host's certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OrderedHost {
-    /// The host.
+    /// The host's domain.
     pub host: String,
-    /// `off`, `configured` (the configuration names its certificate), `no-consent`, `ordering`, `waiting`, `failed` or
-    /// `valid`.
+    /// `off`, `configured` (the certificate is set in the configuration), `no-consent`, `ordering`, `waiting`, `failed`
+    /// or `valid`.
     #[schema(value_type = String)]
     pub state: AcmeState,
     /// Severity of the state.
     pub severity: Severity,
-    /// The state for people, with its times in UTC.
+    /// Human-readable status, with times in UTC.
     #[schema(value_type = String)]
     pub description: Text,
-    /// Expiry of the certificate that all servers use for the host.
+    /// When the host's cluster-wide certificate expires.
     pub valid_until: Option<Timestamp>,
-    /// Whether it came from the authority. Otherwise an operator imported it.
+    /// Whether the certificate was obtained through ACME rather than imported by an administrator.
     pub is_ordered: bool,
     /// Earliest time of the next order.
     pub next_at: Option<Timestamp>,
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
-    /// Reason why the last order failed, in the authority's own words if it gave a reason.
+    /// Error from the last failed order, quoting the CA if it gave a reason.
     #[schema(value_type = Option<String>)]
     pub why: Option<Text>,
     /// Number of consecutive failures.
     pub failures: u32,
 }
 
-/// State of the orders for a host.
+/// A host's ACME order state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AcmeState {
-    /// No orders: ACME is off for this host.
+    /// ACME is disabled for this host.
     Off,
-    /// No orders: the configuration names the certificate.
+    /// The certificate is set in the configuration, so none is ordered.
     Configured,
-    /// No orders: nobody has agreed to the authority's terms.
+    /// Orders are on hold until the CA's terms of service are accepted.
     NoConsent,
     /// An order is in progress.
     Ordering,
@@ -93,7 +93,7 @@ pub enum AcmeState {
 }
 
 impl OrderedHost {
-    /// Describes the state and its severity; `time` formats times.
+    /// Returns the severity and a description of the state, formatting timestamps with `time`.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> (Severity, Text) {
         let next = self.next_at.map(time);
@@ -105,9 +105,9 @@ impl OrderedHost {
             ),
             (AcmeState::NoConsent, ..) => (
                 Severity::Warn,
-                text!("waiting: nobody has agreed to the authority's terms yet"),
+                text!("waiting: the CA's terms of service have not been accepted"),
             ),
-            (AcmeState::Ordering, ..) => (Severity::Good, text!("is being ordered")),
+            (AcmeState::Ordering, ..) => (Severity::Good, text!("order in progress")),
             (AcmeState::Failed, Some(at), until) => {
                 let severity = if until.is_some() { Severity::Warn } else { Severity::Bad };
                 (
@@ -117,10 +117,10 @@ impl OrderedHost {
             }
             (AcmeState::Valid, _, Some(until)) => {
                 let text = match (self.is_ordered, next) {
-                    (true, Some(next)) => text!("valid until {until}, by ACME; renewed from {next}"),
-                    (true, None) => text!("valid until {until}, by ACME"),
-                    (false, Some(next)) => text!("valid until {until}, imported by an operator; ordered from {next}"),
-                    (false, None) => text!("valid until {until}, imported by an operator"),
+                    (true, Some(next)) => text!("valid until {until}, issued via ACME; renewal due {next}"),
+                    (true, None) => text!("valid until {until}, issued via ACME"),
+                    (false, Some(next)) => text!("valid until {until}, imported by an administrator; ACME order due {next}"),
+                    (false, None) => text!("valid until {until}, imported by an administrator"),
                 };
                 (Severity::Good, text)
             }
@@ -132,34 +132,34 @@ impl OrderedHost {
 fn describe_failure(at: &str, why: &Text, next: Option<String>, until: Option<String>) -> Text {
     match (next, until) {
         (Some(next), Some(until)) => {
-            text!("failed {at}: {why}; next try {next}; the previous certificate is valid until {until}")
+            text!("failed {at}: {why}; next attempt {next}; the previous certificate is valid until {until}")
         }
-        (Some(next), None) => text!("failed {at}: {why}; next try {next}"),
+        (Some(next), None) => text!("failed {at}: {why}; next attempt {next}"),
         (None, Some(until)) => text!("failed {at}: {why}; the previous certificate is valid until {until}"),
         (None, None) => text!("failed {at}: {why}"),
     }
 }
 
 impl AcmeOverview {
-    /// The state as a command prints it.
+    /// Formats the overview for CLI output.
     #[must_use]
     pub fn printout(&self) -> Printout {
         let mut lines = vec![if self.enabled {
-            format!("on: certificates are ordered at {}", self.directory_url)
+            format!("enabled: certificates are ordered from {}", self.directory_url)
         } else {
-            format!("off: no certificates are ordered ({})", self.directory_url)
+            format!("disabled: no certificates are ordered ({})", self.directory_url)
         }];
         if let Some(consent) = &self.consent {
             let (by, when) = (&consent.by, time_text(consent.at));
             lines.push(match consent.terms.as_str() {
-                "" => format!("this authority has no terms; it was chosen by {by} {when}"),
+                "" => format!("this CA has no terms of service; it was selected by {by} {when}"),
                 terms => format!("{by} agreed to {terms} {when}"),
             });
         }
         if self.enabled && !self.answers_challenges {
             lines.push(
-            "warning: acme.listen is empty, so this server cannot answer the authority's challenges; another server of \
-             the cluster must do so"
+            "warning: acme.listen is empty, so this node cannot serve ACME challenges; another cluster node must \
+             serve them"
                 .to_owned(),
         );
         }

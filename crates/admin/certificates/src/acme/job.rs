@@ -1,5 +1,7 @@
-//! Task that orders certificates, one after the other. In a cluster only the senior node orders. Servers that share a
-//! database without clustering claim each host first, so that only one of them orders.
+//! The scheduled job that orders certificates, one host at a time.
+//!
+//! In a cluster, only the leader places orders. Each host is also claimed in the database first, which prevents
+//! duplicate orders from nodes that share a database without clustering.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,32 +21,32 @@ use super::{
 };
 use crate::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, DueHost, LocalCertificates as _, Vault};
 
-/// Task that orders certificates.
+/// Dependencies of the certificate ordering job.
 pub struct AcmeJob {
-    /// State of the orders.
+    /// Provides the shared order state.
     pub services: Arc<Services>,
-    /// Store for keys and accounts.
+    /// Stores private keys and account credentials.
     pub vault: Vault,
-    /// This server.
+    /// Provides this node's TLS client configuration and service domains.
     pub handler: AcmeLocal,
-    /// Nothing is ordered while it is closed.
+    /// No order is started while the fence is closed.
     pub fence: Arc<Fence>,
-    /// The configuration agrees to the terms of the authority.
+    /// Whether `acme.agree_to_terms` is set in the configuration.
     pub agrees_to_terms: bool,
-    /// Ends an order.
+    /// Cancels the order in progress on shutdown.
     pub stop: CancellationToken,
 }
 
-/// Timeout for one order, from account to certificate. Shorter than a claim lasts.
+/// End-to-end timeout for an order, including account setup. Must be shorter than the claim timeout.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// Longest time between two checks for due orders: clocks are changed, and another node may become senior.
+/// Maximum interval between checks for due orders, so that clock and leadership changes are noticed.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Shortest time between two checks for due orders.
+/// Minimum interval between checks for due orders.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 impl AcmeJob {
-    /// The job, which also runs after each change in the database. When the server stops, it gives up its order, so
-    /// that another server can make it at once.
+    /// Builds the job, which is also woken by database changes. On shutdown it releases its claim, so that another node
+    /// can place the order immediately.
     pub fn job(self, changes: Changes) -> Job {
         let job = Job::new(
             StaticText("Order certificates"),
@@ -62,13 +64,15 @@ impl AcmeJob {
         if self.agrees_to_terms
             && let Err(error) = agree_as_configured(&self.services).await
         {
-            tracing::warn!(target: "acme", %error, "could not agree to the terms of the authority; retrying");
+            tracing::warn!(target: "acme", %error, "failed to accept the CA's terms of service; will retry");
         }
+
         let work = self.services.subsystem::<Acme>().work().await?;
         if work.due.is_empty() {
             return Ok(Done::skipped().again_in(next_check(&work)));
         }
-        // Without the key, an issued certificate could not be stored encrypted. Another server may have the key.
+
+        // An issued certificate cannot be stored without the encryption key, so leave the order to a node that has it.
         self.vault.check_key().await?;
         let mut refused = None;
         for wanted in &work.due {
@@ -76,14 +80,16 @@ impl AcmeJob {
                 return Ok(Done::skipped());
             }
             if let Err(error) = self.order_host(&work.settings, wanted, &mut refused).await {
-                tracing::warn!(target: "acme", host = wanted.host.domain, %error, "could not order a certificate");
+                tracing::warn!(target: "acme", host = wanted.host.domain, %error, "failed to order certificate");
             }
         }
         Ok(Done::quietly().again_in(next_check(&work)))
     }
 
-    /// Orders the certificate of one host, unless another server has claimed it. `refused` keeps a failure of the
-    /// authority's account or directory: it applies to all hosts, so the remaining ones fail without another request.
+    /// Orders one host's certificate, unless another node has claimed it.
+    ///
+    /// `refused` caches an account or directory error. Such an error affects every host, so the remaining hosts fail
+    /// without contacting the CA again.
     async fn order_host(
         &self,
         settings: &AcmeSettings,
@@ -94,10 +100,12 @@ impl AcmeJob {
         if !self.services.subsystem::<Acme>().claim(host, &claim_id).await? {
             return Ok(());
         }
+
         let order = timeout(ORDER_TIMEOUT, self.order(settings, host, refused));
         let Some(ordered) = self.stop.run_until_cancelled(order).await else {
             return self.services.subsystem::<Acme>().give_up(host, &claim_id).await;
         };
+
         let failure = match ordered.unwrap_or_else(|_| Err(Failure::timed_out())) {
             Ok(Issued { chain, key }) => match self.vault.issued(host, &claim_id, &chain, &key).await {
                 Ok(true) => {
@@ -108,7 +116,7 @@ impl AcmeJob {
                     tracing::warn!(
                         target: "acme",
                         host = host.domain,
-                        "certificate order took too long: another server has claimed it"
+                        "certificate order took too long: another node has claimed it"
                     );
                     return Ok(());
                 }
@@ -116,6 +124,7 @@ impl AcmeJob {
             },
             Err(failure) => failure,
         };
+
         let refusal = AcmeRefusal {
             why: failure.why.on_node(self.services.node_name()),
             retry_after: failure.retry_after,
@@ -141,6 +150,7 @@ impl AcmeJob {
             Ok(account) => account,
             Err(failure) => return Err(refused.insert(failure).clone()),
         };
+
         let name = idna::domain_to_ascii(&host.domain)
             .map_err(|_| Failure::translatable(text!("{name} is not a valid DNS name", name = host.domain)))?;
         tracing::info!(target: "acme", host = host.domain, directory = settings.directory, "ordering a certificate");
@@ -153,13 +163,14 @@ impl AcmeJob {
             let forgotten = self.vault.keep_account(&settings.directory, None).await;
             forgotten.map_err(|error| Failure::new(error.to_string()))?;
         }
+
         let issued = issued?;
         check(&host.domain, &issued)
             .map_err(|why| Failure::translatable(text!("the issued certificate cannot be used: {why}")))?;
         Ok(issued)
     }
 
-    /// The account at the authority: the stored one, or a new one.
+    /// Opens the stored ACME account, or registers a new one.
     async fn account(&self, settings: &AcmeSettings) -> Result<Account, Failure> {
         let failed = |error: OpsError| Failure::translatable(error.text());
         let tls: Arc<ClientConfig> = self
@@ -168,6 +179,7 @@ impl AcmeJob {
             .client_tls()
             .map_err(|why| Failure::new(why.to_string()))?;
         let directory = &settings.directory;
+
         if let Some(kept) = self.vault.account(directory).await.map_err(failed)? {
             match Account::restore(&kept, &settings.contact, Arc::clone(&tls)).await {
                 Ok((account, others)) => {
@@ -183,6 +195,7 @@ impl AcmeJob {
                 Err(failure) => return Err(failure),
             }
         }
+
         let new = NewAccount {
             directory,
             contact: &settings.contact,
@@ -190,12 +203,12 @@ impl AcmeJob {
         };
         let (account, kept) = Account::create(new, tls).await?;
         self.vault.keep_account(directory, Some(&kept)).await.map_err(failed)?;
-        tracing::info!(target: "acme", directory, "registered an account at the certificate authority");
+        tracing::info!(target: "acme", directory, "registered ACME account");
         Ok(account)
     }
 }
 
-/// Time until the next certificate is due, within the limits for the interval.
+/// Returns the time until the next order is due, clamped to the check interval bounds.
 fn next_check(work: &AcmeWork) -> Duration {
     let until = work
         .next_at
@@ -210,11 +223,11 @@ fn account_binding(settings: &AcmeSettings) -> Result<Option<ExternalAccountBind
         return Ok(None);
     }
     let binding = ExternalAccountBinding::parse(&settings.binding_id, &settings.binding_secret);
-    let missing = || Failure::translatable(text!("acme.eab_key_id is set and acme.eab_secret has no key: set both"));
+    let missing = || Failure::translatable(text!("acme.eab_key_id is set but acme.eab_secret has no valid key: set both"));
     binding.map(Some).ok_or_else(missing)
 }
 
-/// Checks that certificate and key belong together and are valid for the host.
+/// Verifies that the key matches the certificate and that the chain is valid for `host`.
 fn check(host: &str, issued: &Issued) -> Result<(), String> {
     let pair = parse_pair(&issued.chain, &issued.key).map_err(|error| error.to_string())?;
     if !pair.is_for(host) {

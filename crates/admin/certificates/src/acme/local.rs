@@ -1,16 +1,16 @@
-//! This server's connection to certificate authorities.
+//! Node-local ACME support: CA access and configuration.
 
 use i18n::Text;
 use ops::cluster::NodeReply;
 
 use crate::{AcmeDirectory, CertificateManager, LocalAcme};
 
-/// ACME services of this server.
+/// Implements `LocalAcme` using this node's certificate manager.
 #[derive(Clone)]
 pub struct AcmeLocal {
-    /// Its certificates.
+    /// Provides the TLS client configuration and the configured certificate.
     pub certificates: CertificateManager,
-    /// This server listens for challenges (`acme.listen`).
+    /// Whether this node listens for challenges (`acme.listen`).
     pub is_listening: bool,
 }
 

@@ -1,15 +1,16 @@
-//! Certificates from authorities by ACME (RFC 8555): ordered and renewed automatically.
+//! Automatic certificate issuance and renewal through ACME (RFC 8555).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the job that orders certificates, on one server of the cluster | `job` |
-//! | this server's part in the operations of administrators | `local` |
-//! | operations; the state that they report | `operations`; `info` |
-//! | the renewal schedule; claiming an order | `plan`; `work` |
-//! | encrypted keys and accounts | `vault` |
-//! | the page with the answers to challenges | `challenge` |
-//! | the protocol: an authority's directory, an account, an order | `directory`, `account`, `order` |
-//! | requests with limits; errors | `client`; `failure` |
+//! Order state lives in the database. A node must claim a host before ordering, and can store the certificate only if
+//! no other node has claimed the host since. Any node can serve the challenge response.
+//!
+//! - `job`: the scheduled job that places orders.
+//! - `plan`, `work`: the renewal schedule, and claiming due orders.
+//! - `directory`, `account`, `order`: the ACME protocol.
+//! - `client`, `failure`: the HTTPS client and its errors.
+//! - `challenge`: the http-01 endpoint.
+//! - `vault`: encrypted storage for private keys and account credentials.
+//! - `operations`, `info`: administrative operations and the status they report.
+//! - `local`: node-local support for those operations.
 
 mod account;
 mod challenge;
@@ -39,7 +40,7 @@ pub use challenge::{CHALLENGE_LIMITS, challenge_router};
 pub use job::AcmeJob;
 pub use local::AcmeLocal;
 
-/// The state of automatic certificates.
+/// Handle to the ACME state shared by all nodes.
 #[derive(Clone)]
 pub struct Acme {
     storage: Storage,
@@ -47,19 +48,20 @@ pub struct Acme {
     here: Arc<dyn LocalAcme>,
 }
 
-/// Connection to authorities, and configuration of this server.
+/// The node-local parts of ACME: CA access and configuration.
 pub trait LocalAcme: Send + Sync {
-    /// Requirements of the authority with this directory. The error is a clause for the operator.
+    /// Fetches a CA's requirements from its directory URL. The error is a sentence fragment for display to
+    /// administrators.
     fn requirements<'a>(&'a self, directory: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>>;
 
-    /// Whether this server answers challenges.
+    /// Returns whether this node listens for http-01 challenges.
     fn is_listening(&self) -> bool;
 
-    /// Whether the configuration names this host's certificate.
+    /// Returns whether this host's certificate is set in the configuration.
     fn is_configured(&self, host: &str) -> bool;
 }
 
-/// All data about orders, read from the database at once.
+/// All ACME state, loaded from the database together.
 struct Found {
     settings: AcmeSettings,
     consent: Option<Consent>,
@@ -71,7 +73,7 @@ struct Found {
 impl Subsystem for Acme {}
 
 impl Acme {
-    /// Automatic certificates; `here` is this server.
+    /// Creates a handle that uses `here` for node-local state.
     #[must_use]
     pub fn new(storage: Storage, properties: Properties, here: Arc<dyn LocalAcme>) -> Self {
         Self {
@@ -81,10 +83,10 @@ impl Acme {
         }
     }
 
-    /// Hosts with failed orders or without consent to the terms.
+    /// Returns the hosts whose last order failed or that are waiting for the terms of service to be accepted.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn failing_hosts(&self) -> Result<Vec<OrderedHost>, OpsError> {
         if !self.settings().await?.is_enabled {
@@ -98,15 +100,16 @@ impl Acme {
             .collect())
     }
 
-    /// State of a host.
+    /// Derives a host's ACME status as of `now`.
     fn host(&self, found: &Found, host: &Host, now: Timestamp) -> OrderedHost {
         let (kept, order) = (found.kept(host), found.order(host));
-        let present = kept.and_then(present).filter(|present| present.until > now);
+        let current = kept.and_then(present).filter(|current| current.until > now);
         let failed_at = order.and_then(|order| order.failed_at);
-        let failed = order.filter(|_| failed_at.is_some());
+        let failed = order.filter(|order| order.failed_at.is_some());
         let is_requested = order.is_some_and(|order| order.requested_at.is_some());
-        let next_at = plan::next_order_at(present, order);
-        let state = match (&failed, present) {
+        let next_at = plan::next_order_at(current, order);
+
+        let state = match (&failed, current) {
             _ if !found.settings.wants(&host.domain) => AcmeState::Off,
             _ if self.here.is_configured(&host.domain) => AcmeState::Configured,
             _ if found.consent.is_none() => AcmeState::NoConsent,
@@ -116,12 +119,13 @@ impl Acme {
             (None, Some(_)) => AcmeState::Valid,
             (None, None) => AcmeState::Waiting,
         };
+
         let mut host = OrderedHost {
             host: host.domain.clone(),
             state,
             severity: Severity::Good,
             description: Text::default(),
-            valid_until: present.map(|present| present.until),
+            valid_until: current.map(|current| current.until),
             is_ordered: kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme),
             next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,

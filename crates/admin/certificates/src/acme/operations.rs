@@ -1,11 +1,11 @@
-//! Operations on automatic certificates.
+//! Administrative operations for ACME.
 
 use ops::{Services, accounts::Password, certificates::CertificateRefusal, prelude::*, properties::SetProperties};
 
 use super::{AcmeDirectory, AcmeOverview, AcmeState};
 use crate::Acme;
 
-/// Show the certificate authority, and the state of each host's certificate.
+/// Show the ACME CA and the status of each host's certificate.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowAcme {}
 
@@ -25,7 +25,7 @@ impl Operation for ShowAcme {
                 .map(|host| cx.subsystem::<Acme>().host(&found, host, now))
                 .collect(),
             enabled: found.settings.is_enabled,
-            // An owner's form sends the address back.
+            // Owners need the unredacted URL, because their settings form submits it back.
             directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
                 true => found.settings.directory,
                 false => auth_backends::redact_urls(&found.settings.directory),
@@ -45,10 +45,10 @@ impl Command for ShowAcme {
     }
 }
 
-/// Ask an authority for its requirements.
+/// Fetches a CA's terms of service and account requirements.
 #[derive(Debug, Default)]
 pub struct AskAuthority {
-    /// URL of its ACME directory.
+    /// The CA's ACME directory URL.
     pub directory: String,
 }
 
@@ -64,23 +64,23 @@ impl Operation for AskAuthority {
     }
 }
 
-/// Turn automatic certificates on or off. Fields that are left out keep their values.
+/// Enable or disable ACME. Omitted fields keep their current values.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ChangeAcme {
-    /// Whether certificates are ordered. Without that, the other fields are ignored.
+    /// Whether to order certificates. If false, the other fields are ignored.
     pub enabled: bool,
-    /// URL of the authority's directory.
+    /// The CA's ACME directory URL.
     pub directory_url: Option<String>,
-    /// Address for messages from the authority.
+    /// Email address for notices from the CA.
     pub contact: Option<String>,
-    /// Hosts to order certificates for. Empty: all hosts.
+    /// Hosts to order certificates for. Empty means all hosts.
     pub wanted_hosts: Option<Vec<String>>,
     /// Key ID for external account binding.
     pub eab_key_id: Option<String>,
     /// The key for `eab_key_id`, in base64.
     #[schema(value_type = Option<String>)]
     pub eab_secret: Option<Password>,
-    /// URL of the authority's terms, to agree to them. If it is missing, the error contains it.
+    /// The CA's terms of service URL, passed to accept the terms. If it is required and missing, the error includes it.
     pub agreed_terms: Option<String>,
 }
 
@@ -106,7 +106,7 @@ impl Operation for ChangeAcme {
 }
 
 impl ChangeAcme {
-    /// Checks the settings with the authority, and agrees to its terms. Returns the new values of properties.
+    /// Validates the request against the CA's requirements and accepts its terms. Returns the property values to set.
     async fn prepare(self, cx: Call<'_>) -> Result<Vec<(&'static str, String)>, OpsError> {
         let settings = cx.subsystem::<Acme>().settings().await?;
         let directory = self
@@ -118,20 +118,23 @@ impl ChangeAcme {
         if let Some(error) = cx.properties.refusal("acme.directory_url", &directory) {
             return Err(refusal("directory", error.text()));
         }
+
         let requirements = cx
             .call(AskAuthority {
                 directory: directory.clone(),
             })
             .await?;
         if requirements.needs_binding && self.eab_key_id.as_ref().unwrap_or(&settings.binding_id).is_empty() {
-            let why = text!("this authority requires external account binding (EAB): enter the key that it gave you");
+            let why = text!("this CA requires external account binding (EAB): enter the key it issued to you");
             return Err(refusal("eab_key_id", why));
         }
+
         let hosts = cx.domains().await?;
         let is_known = |name: &&String| hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
         if let Some(stranger) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
             return Err(refusal("hosts", text!("this server has no host {stranger}")));
         }
+
         agree(
             &cx,
             cx.actor,
@@ -140,6 +143,7 @@ impl ChangeAcme {
             self.agreed_terms.as_deref(),
         )
         .await?;
+
         let texts = [
             ("acme.directory_url", self.directory_url),
             ("acme.contact", self.contact),
@@ -160,7 +164,7 @@ impl ChangeAcme {
 /// Order a certificate for a host now, even if none is due.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct OrderCertificate {
-    /// The host.
+    /// The host's domain.
     pub host: String,
 }
 
@@ -184,25 +188,25 @@ impl Operation for OrderCertificate {
             ));
         };
         let why = match cx.subsystem::<Acme>().host(&found, known, now).state {
-            AcmeState::Off => text!("no certificates are ordered for this host: turn on ACME for it first"),
+            AcmeState::Off => text!("ACME is disabled for this host: enable it first"),
             AcmeState::Configured => text!("this host's certificate is set in the configuration: change it there"),
-            AcmeState::NoConsent => text!("nobody has agreed to the authority's terms yet"),
+            AcmeState::NoConsent => text!("the CA's terms of service have not been accepted"),
             AcmeState::Ordering => text!("a certificate is already being ordered"),
             _ if found.order(known).is_some_and(|order| order.held_until > now) => {
-                text!("the authority accepts no new order before the next attempt")
+                text!("the CA will not accept a new order before the next scheduled attempt")
             }
-            // Any server of the cluster may carry the order out.
+            // Queue the request in the database, because any node may place the order.
             _ => return Ok(cx.storage.acme().request_order(known.id).await?),
         };
         Err(OpsError::Refused(why))
     }
 }
 
-/// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet. The
-/// server does this by itself for the setting `acme.agree_to_terms`, so the audit log names the configuration.
+/// Implements `acme.agree_to_terms`: accepts the CA's current terms if ACME is enabled and none have been accepted yet.
+/// The audit log attributes this to the configuration.
 ///
 /// # Errors
-/// If the authority does not answer, or the database fails.
+/// Fails if the CA is unreachable, or on a database error.
 #[crate::boxed]
 pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsError> {
     let user = "configuration".to_owned();
@@ -216,7 +220,7 @@ pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsEr
     agree(services, actor, &settings.directory, &terms, Some(&terms)).await
 }
 
-/// Agrees to the terms, unless somebody has done so before.
+/// Records acceptance of `terms`, unless they have already been accepted.
 async fn agree(
     services: &Services,
     actor: &Actor,
@@ -229,7 +233,7 @@ async fn agree(
         return Ok(());
     }
     if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
-        let why = text!("read and agree to the authority's terms at {terms}");
+        let why = text!("read and accept the CA's terms of service at {terms}");
         return Err(refusal("agreed", why));
     }
     let entry = Entry::of(directory).after(terms.to_owned());
@@ -244,7 +248,7 @@ fn refusal(field: &str, why: Text) -> OpsError {
     OpsError::Certificate(CertificateRefusal::of(field, why))
 }
 
-/// Assigns an error about a property to the form field of that property.
+/// Attributes a property validation error to the corresponding form field.
 fn of_field(error: OpsError) -> OpsError {
     let OpsError::Values(wrong) = &error else { return error };
     let fields = [

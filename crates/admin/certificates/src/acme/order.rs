@@ -1,4 +1,4 @@
-//! Certificate order (RFC 8555 §7.4), validated by http-01 (§8.3).
+//! Certificate orders (RFC 8555 §7.4) with http-01 validation (§8.3).
 
 use std::time::Duration;
 
@@ -15,28 +15,27 @@ use crate::Acme;
 
 /// An issued certificate.
 pub(super) struct Issued {
-    /// Certificate chain, PEM: the certificate first, then the intermediates.
+    /// PEM certificate chain, leaf first.
     pub(super) chain: String,
-    /// Private key, PEM.
+    /// PEM private key.
     pub(super) key: String,
 }
 
-/// Polling of the authority until it has validated the challenges or issued the certificate.
+/// Backoff for polling the CA while it validates challenges or issues the certificate.
 const POLLING: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(500))
     .backoff(1.5)
     .timeout(Duration::from_secs(120));
-/// Number of times that a rejected order's authorization is read, until the authority has validated it.
+/// Number of times to poll each authorization of a rejected order for its validation result.
 const REJECTION_POLLS: u32 = 10;
-/// Pause between two of them.
 const REJECTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Account {
-    /// Orders a certificate with a new key for a domain and its services, all given in ASCII. Services that the
-    /// authority refuses or cannot validate are left out.
+    /// Orders a certificate with a fresh key for `domain` and its service domains, all in ASCII form. If the CA rejects
+    /// or cannot validate some service domains, the order is retried without them.
     ///
     /// # Errors
-    /// If the authority refuses, cannot validate the domain or does not finish in time.
+    /// Fails if the CA rejects the order, cannot validate `domain`, or times out.
     pub(super) async fn order(&self, domain: &str, services: &[String], challenges: &Acme) -> Result<Issued, Failure> {
         let mut services = services.to_vec();
         loop {
@@ -52,7 +51,7 @@ impl Account {
                 target: "acme",
                 domain,
                 why = failure.why.to_string(),
-                "the authority refused names of services; ordering without them"
+                "the CA rejected service domains; retrying without them"
             );
             services = accepted;
         }
@@ -62,7 +61,7 @@ impl Account {
         let mut tokens = Vec::new();
         let issued = self.order_validated(names, challenges, &mut tokens).await;
         for token in &tokens {
-            // On an error the answer stays until it expires.
+            // Best effort: a leftover challenge response expires on its own.
             let _ = challenges.end_challenge(token).await;
         }
         issued
@@ -81,11 +80,12 @@ impl Account {
             .new_order(&NewOrder::new(&identifiers))
             .await
             .map_err(failed)?;
+
         self.validate(&mut order, challenges, tokens).await?;
         match order.poll_ready(&POLLING).await {
             Ok(OrderStatus::Ready) => {}
             Ok(_) => return Err(self.rejection(&mut order).await),
-            // The authorizations say more than the order.
+            // The authorizations carry more specific errors than the order does.
             Err(error @ Error::Api(_)) => {
                 let rejection = self.rejection(&mut order).await;
                 return Err(if rejection.names.is_empty() {
@@ -96,13 +96,14 @@ impl Account {
             }
             Err(error) => return Err(failed(error)),
         }
+
         let (request, key) = signing_request(names).map_err(|error| Failure::new(error.to_string()))?;
         order.finalize_csr(&request).await.map_err(failed)?;
         let chain = order.poll_certificate(&POLLING).await.map_err(failed)?;
         Ok(Issued { chain, key })
     }
 
-    /// Publishes an answer for each pending authorization and asks the authority to validate it.
+    /// Publishes a challenge response for each pending authorization and requests validation.
     async fn validate(&self, order: &mut Order, challenges: &Acme, tokens: &mut Vec<String>) -> Result<(), Failure> {
         let failed = |error: Error| self.client.failure(error);
         let mut authorizations = order.authorizations();
@@ -113,13 +114,14 @@ impl Account {
                 AuthorizationStatus::Pending => {}
                 status => {
                     return Err(Failure::new(format!(
-                        "the authority reports the authorization as {status:?}"
+                        "the CA reports the authorization as {status:?}"
                     )));
                 }
             }
             let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
                 return Err(Failure::translatable(text!("the CA does not offer http-01 validation")));
             };
+
             let answer = challenge.key_authorization();
             tokens.push(challenge.token.clone());
             let kept = challenges.put_challenge(&challenge.token, answer.as_str()).await;
@@ -129,7 +131,7 @@ impl Account {
         Ok(())
     }
 
-    /// Reason of a rejected order, taken from its challenges, with all names that the authority could not validate.
+    /// Builds the failure for a rejected order from its challenge errors, listing every name that failed validation.
     async fn rejection(&self, order: &mut Order) -> Failure {
         let mut refused = Vec::new();
         let mut authorizations = order.authorizations();
@@ -138,13 +140,13 @@ impl Account {
                 refused.push((authorization.identifier().to_string(), problem));
             }
         }
-        // The domain before its services: a long reason is cut off.
+        // Put the host's domain before its subdomains, because a long reason gets truncated.
         refused.sort_by_key(|(name, _)| name.len());
         self.client.failure(Failure::of_names(&refused))
     }
 }
 
-/// Waits until the authority has validated a name. Returns the reason if it could not.
+/// Polls an authorization until validation finishes, and returns its error, if any.
 async fn validation_problem(authorization: &mut AuthorizationHandle<'_>) -> Option<Problem> {
     for _ in 0..REJECTION_POLLS {
         let state = authorization.refresh().await.ok()?;
@@ -157,9 +159,9 @@ async fn validation_problem(authorization: &mut AuthorizationHandle<'_>) -> Opti
     None
 }
 
-/// Services for the next order after this failure; `None` if it is not about services only.
+/// Returns the service domains to retry with after `failure`, or `None` if dropping some would not help.
 fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Option<Vec<String>> {
-    // An authority that limits the orders for one name says so only in its text.
+    // A per-name rate limit identifies the name only in the error text.
     let (refused, accepted): (Vec<String>, Vec<String>) = services
         .iter()
         .cloned()
@@ -171,11 +173,11 @@ fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Op
     if is_final {
         return None;
     }
-    // If no service is named, the domain is ordered alone.
+    // If the CA did not name a service domain, retry with the host's domain only.
     Some(if refused.is_empty() { Vec::new() } else { accepted })
 }
 
-/// Creates a signing request (DER) and its key (PEM). It contains only the names, as RFC 8555 §7.4 asks.
+/// Generates a DER-encoded CSR and its PEM key. The CSR contains only the names, per RFC 8555 §7.4.
 fn signing_request(names: &[String]) -> Result<(Vec<u8>, String), rcgen::Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut parameters = CertificateParams::new(names.to_vec())?;
@@ -209,7 +211,7 @@ mod tests {
         check(&Failure::timed_out(), Some(&[]));
         check(&refused(&["x.test", "pubsub.x.test"]), None);
         let alone = accepted_services("x.test", &[], &Failure::timed_out());
-        assert_eq!(alone, None, "nothing is left to leave out");
+        assert_eq!(alone, None, "no service domains left to drop");
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! Schedule of certificate orders.
+//! Renewal scheduling and retry backoff for certificate orders.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 use storage::AcmeOrder;
 
-/// Validity of the present certificate, and the time when it was stored.
+/// The current certificate's validity period, and when it was stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Present {
     pub(super) from: Timestamp,
@@ -14,15 +14,14 @@ pub(super) struct Present {
 }
 
 const DAY: Duration = storage::days(1);
-/// Pause after the first failure. It is short, because a new server may order before its load balancer is up.
+/// Delay after the first failure. Kept short because a new node may order before its load balancer is up.
 const FIRST_RETRY_DELAY: Duration = Duration::from_mins(2);
-/// Pause after the second failure; each further failure doubles it. No authority then counts more than four failures in
-/// an hour.
+/// Delay after the second failure, doubled for each later one. The CA therefore sees at most four failures per hour.
 const SECOND_RETRY_DELAY: Duration = Duration::from_mins(10);
 const MAX_RETRY_DELAY: Duration = DAY;
 
-/// Time of the next order; in the past if it is due now. A request by an operator waits only for a pause that the
-/// authority demanded.
+/// Returns when the next order is due, which may be in the past. A manually requested order waits only for the CA's
+/// `Retry-After`.
 pub(super) fn next_order_at(present: Option<Present>, order: Option<&AcmeOrder>) -> Timestamp {
     match order {
         None => renewal_at(present),
@@ -31,8 +30,8 @@ pub(super) fn next_order_at(present: Option<Present>, order: Option<&AcmeOrder>)
     }
 }
 
-/// Regular renewal: when a third of the lifetime is left, and up to a thirtieth earlier, so that not all hosts order at
-/// once.
+/// Returns the renewal time, at which a third of the lifetime remains. Jitter brings it forward by up to 1/30 of the
+/// lifetime (at most a day), so that hosts do not all renew together.
 fn renewal_at(present: Option<Present>) -> Timestamp {
     let Some(Present { from, until, stored_at }) = present else {
         return Timestamp::UNIX_EPOCH;
@@ -43,7 +42,7 @@ fn renewal_at(present: Option<Present>) -> Timestamp {
     until - lifetime / 3 - Duration::from_micros(sooner.unwrap_or(0))
 }
 
-/// Pause after this number of failures. `chance`, from 0 to 999, adds up to a tenth.
+/// Returns the backoff after `failures` consecutive failures. `chance`, from 0 to 999, adds up to 10%.
 pub(super) fn retry_delay(failures: u32, chance: u32) -> Duration {
     let delay = match failures.checked_sub(2) {
         Some(doublings) => (SECOND_RETRY_DELAY * (1 << doublings.min(20))).min(MAX_RETRY_DELAY),
@@ -117,7 +116,7 @@ mod tests {
         };
         assert!(
             (12_600_000..=13_333_334).contains(&renewal_at(Some(twenty)).as_microsecond()),
-            "and short ones too"
+            "jitter scales down for short lifetimes"
         );
     }
 

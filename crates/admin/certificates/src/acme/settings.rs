@@ -1,42 +1,41 @@
-//! Settings for automatic certificate orders.
+//! ACME properties and their validation.
 
 use base::settings::{Check, Properties, SHORT, StaticText};
 use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
-/// Directory of Let's Encrypt.
+/// Let's Encrypt's production directory.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-/// Directory of Let's Encrypt for tests. No client trusts its certificates.
+/// Let's Encrypt's staging directory, for testing. Clients do not trust its certificates.
 pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 
-/// Properties `acme.…`.
+/// Values of the `acme.*` properties.
 #[derive(Clone, PartialEq, Eq, Properties)]
 #[effects(Outbound)]
 pub struct AcmeSettings {
-    /// Certificates are ordered from a certificate authority (RFC 8555) and renewed when a third of their lifetime is
-    /// left. Nothing is ordered until somebody agrees to the authority's terms, so turn this on from the Certificates
-    /// page or with hearth certificate acme enable.
+    /// Obtains certificates from a CA through ACME (RFC 8555) and renews them when a third of their lifetime remains.
+    /// Nothing is ordered until the CA's terms of service are accepted, so enable this from the Certificates page or
+    /// with hearth certificate acme enable.
     #[property("acme.enabled", "Order and renew certificates")]
     pub is_enabled: bool,
-    /// The URL of the authority's ACME directory. Its web server must be trusted by the system's root certificates or
-    /// by those in tls.trust.
-    #[property("acme.directory_url", "Address of the certificate authority", text = DIRECTORY)]
+    /// The CA's ACME directory URL. Its TLS certificate must chain to a system root or to a CA in tls.trust.
+    #[property("acme.directory_url", "ACME directory URL", text = DIRECTORY)]
     #[effects(LastingAccess, Outbound)]
     #[default(LETS_ENCRYPT.to_owned())]
     pub directory: String,
-    /// Optional. The authority reports problems to this address.
-    #[property("acme.contact", "Mail address for the authority", text = MAIL)]
+    /// Optional email address that the CA reports problems to.
+    #[property("acme.contact", "ACME contact email", text = MAIL)]
     pub contact: String,
     /// Leave empty for all hosts. Hosts whose certificate is set in the configuration are skipped.
-    #[property("acme.hosts", "Hosts that get certificates", list = ops::access::HOST_NAMES)]
+    #[property("acme.hosts", "Hosts to order certificates for", list = ops::access::HOST_NAMES)]
     pub hosts: Vec<String>,
-    /// Links the ACME account to your existing account with the authority (external account binding). Leave empty for
-    /// no binding.
-    #[property("acme.eab_key_id", "ID of the account binding key (EAB)", text = SHORT)]
+    /// Links the ACME account to your existing account with the CA (external account binding). Leave empty if not
+    /// required.
+    #[property("acme.eab_key_id", "External account binding (EAB) key ID", text = SHORT)]
     pub binding_id: String,
-    /// Provided by the authority, in base64.
-    #[property("acme.eab_secret", "Account binding key (EAB)", text = BASE64)]
+    /// The base64-encoded key provided by the CA.
+    #[property("acme.eab_secret", "External account binding (EAB) key", text = BASE64)]
     pub binding_secret: String,
 }
 
@@ -53,7 +52,7 @@ impl fmt::Debug for AcmeSettings {
 }
 
 impl AcmeSettings {
-    /// Whether certificates are ordered for this host.
+    /// Returns whether certificates should be ordered for `host`.
     #[must_use]
     pub fn wants(&self, host: &str) -> bool {
         self.is_enabled && (self.hosts.is_empty() || self.hosts.iter().any(|wanted| wanted.eq_ignore_ascii_case(host)))
@@ -61,20 +60,20 @@ impl AcmeSettings {
 }
 
 const BASE64: Check = Check {
-    allowed: StaticText("a key in base64, of up to 1000 characters"),
+    allowed: StaticText("a base64 key of up to 1000 characters"),
     is_allowed: |text| text.is_empty() || text.len() <= 1000 && binding_key(text).is_some(),
 };
 const DIRECTORY: Check = Check {
-    allowed: StaticText("an https address, such as \"https://ca.example.org/directory\""),
+    allowed: StaticText("an https URL, such as \"https://ca.example.org/directory\""),
     is_allowed: |text| {
-        let place = text.strip_prefix("https://");
+        let rest = text.strip_prefix("https://");
         text.len() <= 1000
-            && place.is_some_and(|place| !place.is_empty() && !place.starts_with('/') && !place.contains('@'))
+            && rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/') && !rest.contains('@'))
             && text.bytes().all(|byte| byte.is_ascii_graphic())
     },
 };
 const MAIL: Check = Check {
-    allowed: StaticText("one mail address, such as \"admin@example.org\", or nothing"),
+    allowed: StaticText("one email address, such as \"admin@example.org\", or empty"),
     is_allowed: |text| {
         let is_address = |(local, host): (&str, &str)| !local.is_empty() && !host.is_empty() && !host.contains('@');
         let is_plain = text
@@ -84,7 +83,7 @@ const MAIL: Check = Check {
     },
 };
 
-/// Decodes the key for external account binding. Authorities write it in base64url, some in base64.
+/// Decodes an external account binding key. Most CAs use base64url, but some use standard base64.
 #[must_use]
 pub fn binding_key(text: &str) -> Option<Vec<u8>> {
     let text = text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");

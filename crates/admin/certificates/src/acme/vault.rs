@@ -1,12 +1,11 @@
-//! Secrets that all servers share: private keys of certificates, and accounts at certificate authorities. They are
-//! encrypted in the database.
+//! Cluster-wide secrets, stored encrypted in the database: certificate private keys and ACME account credentials.
 
 use cluster::secrets::{SealError, Sealing};
 use i18n::text;
 use ops::{OpsError, Services, accounts::Password};
 use storage::{CertificateOrigin, Host, Storage, StoredCertificate};
 
-/// Encrypted store. It checks no permissions: whoever has it can read all keys.
+/// Encrypted secret store. Performs no authorization, so any holder can read every key.
 #[derive(Clone)]
 pub struct Vault {
     storage: Storage,
@@ -14,7 +13,7 @@ pub struct Vault {
 }
 
 impl Vault {
-    /// Store in this database, with this encryption.
+    /// Creates a vault that encrypts values with `sealing` before writing them to `storage`.
     #[must_use]
     pub fn new(storage: Storage, sealing: Sealing) -> Self {
         Self { storage, sealing }
@@ -24,28 +23,28 @@ impl Vault {
         Self::new(services.storage.clone(), services.sealing.clone())
     }
 
-    /// Checks that this server has the encryption key, or can create one.
+    /// Checks that this node has the encryption key or can create one.
     ///
     /// # Errors
-    /// If the key is missing (the error says what to do), or the database fails.
+    /// Fails with recovery instructions if the key is missing, or on a database error.
     #[crate::boxed]
     pub async fn check_key(&self) -> Result<(), OpsError> {
         Ok(self.sealing.can_seal().await?)
     }
 
-    /// Certificates that all servers share.
+    /// Lists the cluster-wide certificates, with their keys still sealed.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn certificates(&self) -> Result<Vec<StoredCertificate>, OpsError> {
         Ok(self.storage.stored_certificates().list().await?)
     }
 
-    /// Private key of a certificate, PEM.
+    /// Decrypts a certificate's PEM private key.
     ///
     /// # Errors
-    /// If it cannot be decrypted; the error says what to do.
+    /// Fails with recovery instructions if the key cannot be decrypted.
     #[crate::boxed]
     pub async fn key(&self, kept: &StoredCertificate) -> Result<Password, OpsError> {
         let key = self
@@ -57,11 +56,10 @@ impl Vault {
             .map_err(|_| OpsError::Sealed(text!("the decrypted value is not a key")))
     }
 
-    /// Stores an imported certificate for all servers, including those that join later. `false` if there is no such
-    /// host.
+    /// Stores an imported certificate for all current and future nodes. Returns `false` if the host does not exist.
     ///
     /// # Errors
-    /// If it cannot be encrypted, or the database fails.
+    /// Fails on an encryption or database error.
     pub(crate) async fn put_in(&self, domain: &str, chain: &str, key: &Password) -> Result<bool, OpsError> {
         let Some(host) = self.storage.hosts().find(domain).await? else {
             return Ok(false);
@@ -75,10 +73,10 @@ impl Vault {
         Ok(true)
     }
 
-    /// Stores the certificate of a finished order; `false` if another server has claimed the order since.
+    /// Stores the certificate from a completed order. Returns `false` if another node has since claimed the order.
     ///
     /// # Errors
-    /// If it cannot be encrypted, or the database fails.
+    /// Fails on an encryption or database error.
     #[crate::boxed]
     pub async fn issued(&self, host: &Host, claim: &str, chain: &str, key: &str) -> Result<bool, OpsError> {
         let sealed = self
@@ -88,10 +86,10 @@ impl Vault {
         Ok(self.storage.acme().succeed(host.id, claim, chain, &sealed).await?)
     }
 
-    /// Credentials of the account at the authority with this directory; none: no account yet.
+    /// Returns the ACME account credentials for `directory`, or `None` if no account is registered yet.
     ///
     /// # Errors
-    /// If it cannot be decrypted; the error says what to do.
+    /// Fails with recovery instructions if the credentials cannot be decrypted.
     #[crate::boxed]
     pub async fn account(&self, directory: &str) -> Result<Option<Vec<u8>>, OpsError> {
         let account = self.storage.acme().account(directory).await?;
@@ -101,7 +99,7 @@ impl Vault {
         }
     }
 
-    /// Deletes secrets that cannot be decrypted because their key is lost. Returns their number.
+    /// Deletes secrets whose encryption key is lost, and returns how many were deleted.
     pub(crate) async fn forget_unreadable(&self) -> Result<usize, OpsError> {
         let mut count = 0;
         for (directory, sealed) in self.storage.acme().credentials().await? {
@@ -110,7 +108,8 @@ impl Vault {
                 count += 1;
             }
         }
-        // Certificates last: their removal notifies all servers, which then order new ones.
+
+        // Delete certificates last, because that notifies all nodes and triggers new orders.
         for kept in self.certificates().await? {
             if let Err(OpsError::Sealed(_)) = self.key(&kept).await {
                 self.storage.stored_certificates().remove(kept.host).await?;
@@ -120,10 +119,10 @@ impl Vault {
         Ok(count)
     }
 
-    /// Stores the account credentials; none: the authority no longer knows the account.
+    /// Stores ACME account credentials. Pass `None` to clear them when the CA no longer recognizes the account.
     ///
     /// # Errors
-    /// If it cannot be encrypted, or the database fails.
+    /// Fails on an encryption or database error.
     #[crate::boxed]
     pub async fn keep_account(&self, directory: &str, credentials: Option<&[u8]>) -> Result<(), OpsError> {
         let sealed = match credentials {

@@ -1,4 +1,4 @@
-//! Functions for the background task that orders certificates: due orders and their results.
+//! Database state for the ordering job: finds and claims due orders, records failures, and stores challenge responses.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use storage::{AcmeFailure, Host, StoredCertificate};
 
 use super::{Acme, plan};
 
-/// Orders that are due.
+/// The orders to place in one run of the job.
 pub struct AcmeWork {
-    /// Settings for the orders.
+    /// Settings in effect when the orders were selected.
     pub settings: super::AcmeSettings,
-    /// Hosts whose certificate is due.
+    /// Unclaimed hosts that need a certificate now.
     pub due: Vec<DueHost>,
-    /// Time when the next order is due; none: no order is planned.
+    /// When the next future order is due, or `None` if none is scheduled.
     pub next_at: Option<Timestamp>,
 }
 
-/// A host whose certificate is due.
+/// A host that needs a certificate issued or renewed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueHost {
-    /// The host.
+    /// The host to order for.
     pub host: Host,
     /// Failures since the last successful order.
     pub failures: u32,
@@ -31,27 +31,29 @@ pub struct DueHost {
 /// A failed order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeRefusal {
-    /// Reason, as a clause.
+    /// A sentence fragment that explains the failure.
     pub why: Text,
-    /// Pause that the authority demands.
+    /// Minimum delay before retrying, as requested by the CA.
     pub retry_after: Option<Duration>,
 }
 
-/// Timeout for an order. After it, another server may take the order over.
+/// Lifetime of a claim. Once it expires, another node may claim the order.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(6);
 
 impl Acme {
     /// Returns the orders that are due now.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn work(&self) -> Result<AcmeWork, OpsError> {
         let found = Box::pin(self.found()).await?;
         let now = self.storage.now();
         let (mut due, mut next_at) = (Vec::new(), None::<Timestamp>);
         let wanted = |host: &&Host| found.settings.wants(&host.domain) && !self.here.is_configured(&host.domain);
-        for host in found.hosts.iter().filter(wanted).filter(|_| found.consent.is_some()) {
+
+        let hosts: &[Host] = if found.consent.is_some() { &found.hosts } else { &[] };
+        for host in hosts.iter().filter(wanted) {
             let order = found.order(host);
             let at = plan::next_order_at(found.kept(host).and_then(present), order);
             if at > now {
@@ -62,6 +64,7 @@ impl Acme {
                 due.push(DueHost { host, failures });
             }
         }
+
         Ok(AcmeWork {
             settings: found.settings,
             due,
@@ -69,17 +72,18 @@ impl Acme {
         })
     }
 
-    /// Claims the order for a host, so that no other server makes it. `false` if another server has it, or it is no
-    /// longer due.
+    /// Claims a host's order so that no other node places it. Returns `false` if another node holds the claim or the
+    /// order is no longer due.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn claim(&self, host: &Host, claim: &str) -> Result<bool, OpsError> {
         if !self.storage.acme().claim(host.id, claim, CLAIM_TIMEOUT).await? {
             return Ok(false);
         }
-        // Another server may have finished the order since the caller's check.
+
+        // Another node may have completed the order since the caller checked.
         let found = Box::pin(self.found()).await?;
         let order = found.order(host);
         if plan::next_order_at(found.kept(host).and_then(present), order) <= self.storage.now() {
@@ -89,19 +93,19 @@ impl Acme {
         Ok(false)
     }
 
-    /// Releases a claim without an order.
+    /// Releases a claim without recording an outcome.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn give_up(&self, host: &Host, claim: &str) -> Result<(), OpsError> {
         Ok(self.storage.acme().give_up(host.id, claim).await?)
     }
 
-    /// Records a failed order. Returns the time of the next attempt.
+    /// Records a failed order and returns the time of the next attempt.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn failed(&self, wanted: &DueHost, claim: &str, refusal: &AcmeRefusal) -> Result<Timestamp, OpsError> {
         let now = self.storage.now();
@@ -112,6 +116,7 @@ impl Acme {
             now.subsec_millisecond().unsigned_abs(),
         );
         let next_at = held_until.max(now + pause);
+
         let why = storage::encode_text(&refusal.why);
         let failure = AcmeFailure {
             why: &why,
@@ -122,36 +127,36 @@ impl Acme {
         Ok(next_at)
     }
 
-    /// Stores the answer to a challenge. From now on every server of the cluster gives it (RFC 8555 §8.3).
+    /// Publishes a challenge response, which any node can then serve (RFC 8555 §8.3).
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn put_challenge(&self, token: &str, answer: &str) -> Result<(), OpsError> {
         let acme = self.storage.acme();
         Ok(acme.put_challenge(token, answer, CLAIM_TIMEOUT).await?)
     }
 
-    /// Deletes the answer to a challenge.
+    /// Withdraws a published challenge response.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn end_challenge(&self, token: &str) -> Result<(), OpsError> {
         Ok(self.storage.acme().end_challenge(token).await?)
     }
 
-    /// Answer to the challenge with this token, if there is one.
+    /// Returns the challenge response published for `token`, if any.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn challenge(&self, token: &str) -> Result<Option<String>, OpsError> {
         Ok(self.storage.acme().challenge(token).await?)
     }
 }
 
-/// Validity of a stored certificate; none if it cannot be parsed.
+/// Returns a stored certificate's validity period, or `None` if it cannot be parsed.
 pub(super) fn present(kept: &StoredCertificate) -> Option<plan::Present> {
     let chain = transport::read_chain(&kept.chain).ok()?;
     let leaf = chain.first()?;

@@ -1,4 +1,4 @@
-//! New certificates: imported, self-signed, or requested from an authority.
+//! Operations that import certificates, generate self-signed ones, and create CSRs.
 
 use ops::{
     accounts::Password,
@@ -11,24 +11,24 @@ use ops::{
 use super::{ask, incompatible_version};
 use crate::{LocalCertificates, Vault, refusal::is_domain};
 
-/// Upper limit for a chain or a key in bytes; enough for dozens of certificates.
+/// Maximum size of a PEM chain or key, enough for dozens of certificates.
 pub const PEM_BYTES_MAX: usize = 96 * 1024;
-/// Upper limit for names in a signing request.
+/// Maximum number of names in a CSR.
 const NAMES_MAX: usize = 50;
 
-/// Install a certificate. New connections use it at once.
+/// Install a certificate. It applies to new connections immediately.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ImportCertificate {
-    /// Node number of a server in the cluster. Default: the server that handles this request.
+    /// ID of a cluster node. Default: the node that handles this request.
     pub node: Option<u64>,
-    /// The host. Default: every host that the certificate names.
+    /// Host to install the certificate for. Default: every host that it covers.
     pub host: Option<String>,
-    /// PEM: the host's certificate first, then each one that signed the one before.
+    /// PEM certificate chain: the host's certificate first, followed by each issuer in order.
     pub chain: String,
-    /// PEM: the private key. Default: the key of the open signing request, or the key in use.
+    /// PEM private key. Default: the key of the pending signing request, or the current key.
     #[schema(value_type = Option<String>)]
     pub key: Option<Password>,
-    /// Install it on all servers of the cluster, including those that join later.
+    /// Install the certificate on all cluster nodes, including those that join later.
     #[serde(default)]
     pub everywhere: bool,
 }
@@ -36,25 +36,25 @@ pub struct ImportCertificate {
 /// An installed certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InstalledCertificate {
-    /// Hosts that use it.
+    /// Hosts that use the certificate.
     pub hosts: Vec<String>,
-    /// SHA-256 hash of the certificate.
+    /// SHA-256 fingerprint.
     #[serde(rename = "fingerprint_sha256")]
     pub fingerprint: String,
-    /// Servers that could not install it.
+    /// Nodes on which installation failed.
     pub failed: Vec<FailedInstallation>,
 }
 
-/// A server that could not install a certificate.
+/// A node that failed to install a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = FailedServer)]
 pub struct FailedInstallation {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
-    /// Its name.
+    /// Node name.
     #[serde(default)]
     pub name: String,
-    /// Reason.
+    /// Error message.
     #[schema(value_type = String)]
     pub why: Text,
 }
@@ -83,15 +83,16 @@ impl Operation for ImportCertificate {
         check_length("chain", &chain)?;
         check_length("key", key.as_ref().map_or("", Password::reveal))?;
         let request = ImportRequest { host, chain, key };
-        // This server checks the certificate first. If it refuses it, no other server receives it.
-        let first = node.filter(|_| !everywhere);
+
+        // Validate a cluster-wide certificate locally first, so that an invalid one is never distributed.
+        let first = if everywhere { None } else { node };
         let mut installed = install(cx, first, CertificateAction::Import(request.clone())).await?;
         if everywhere {
             installed.failed = send_to_others(cx, request.clone()).await;
             store(cx, &request, &installed.hosts).await?;
         }
         let InstalledCertificate { hosts, fingerprint, .. } = &installed;
-        tracing::info!(actor = %cx.actor, ?hosts, fingerprint, "a certificate was installed");
+        tracing::info!(actor = %cx.actor, ?hosts, fingerprint, "certificate installed");
         Ok(installed)
     }
 
@@ -100,7 +101,7 @@ impl Operation for ImportCertificate {
     }
 }
 
-/// Stores a certificate for servers that join later or are offline now. Its key is encrypted there.
+/// Saves a certificate and its encrypted key in the database, for nodes that are offline or join later.
 async fn store(cx: Call<'_>, request: &ImportRequest, hosts: &[String]) -> Result<(), OpsError> {
     let chain = transport::certificates_in(&request.chain);
     let kept = async {
@@ -116,12 +117,12 @@ async fn store(cx: Call<'_>, request: &ImportRequest, hosts: &[String]) -> Resul
     };
     kept.await.map_err(|why: Text| {
         OpsError::Refused(text!(
-            "the certificate is active, but could not be stored for servers that join later: {why}"
+            "the certificate is active, but could not be stored for nodes that join later: {why}"
         ))
     })
 }
 
-/// Sends the certificate to the other servers of the cluster. Returns the servers that failed.
+/// Installs the certificate on all peers and returns the failures.
 async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedInstallation> {
     let here = cx.clustering.live.here();
     let others: Vec<u64> = here
@@ -131,9 +132,10 @@ async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedI
         .filter(|node| Some(*node) != here.node)
         .collect();
     if request.key.is_none() {
-        // Other servers do not have this key.
+        // The key exists only on this node, so send it along.
         request.key = cx.subsystem::<dyn LocalCertificates>().key_for(&request.chain);
     }
+
     let mut failed = Vec::new();
     for node in others {
         if let Err(error) = ask(cx, Some(node), CertificateAction::Import(request.clone())).await {
@@ -147,12 +149,12 @@ async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedI
     failed
 }
 
-/// Create a self-signed certificate, and use it instead of the present one.
+/// Replace the current certificate with a new self-signed one.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CreateSelfSigned {
-    /// Domain of the host.
+    /// The host's domain.
     pub host: String,
-    /// Node number of a server in the cluster. Default: the server that handles this request.
+    /// ID of a cluster node. Default: the node that handles this request.
     #[arg(skip)]
     pub node: Option<u64>,
 }
@@ -195,37 +197,37 @@ async fn install(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> 
 }
 
 impl InstalledCertificate {
-    /// Outcome for the audit log. It contains only what every client can see in a TLS handshake.
+    /// Formats the audit log outcome, which reveals no more about the certificate than a TLS handshake does.
     fn outcome(&self) -> String {
         let mut text = format!("done: {} for {}", self.fingerprint, self.hosts.join(", "));
         for FailedInstallation { name, why, .. } in &self.failed {
-            text += &format!("; failed on server {name}: {why}");
+            text += &format!("; failed on node {name}: {why}");
         }
         text
     }
 
-    /// The result as a command prints it. The command fails if some servers of the cluster could not install it.
+    /// Formats the result for CLI output. The command fails if installation failed on any node.
     #[must_use]
     pub fn printout(&self) -> Printout {
         let failed = self
             .failed
             .iter()
-            .map(|server| format!("not imported on server {}: {}", server.name, server.why));
+            .map(|server| format!("import failed on node {}: {}", server.name, server.why));
         let failed = failed.collect::<Vec<_>>().join("\n");
         let text = format!("in use for {}: {}", self.hosts.join(", "), self.fingerprint);
         Printout::from(text).with_failure(Some(failed).filter(|failed| !failed.is_empty()))
     }
 }
 
-/// Create a signing request (CSR) for an authority and show it. Its private key stays in the data directory.
+/// Create and print a certificate signing request (CSR) to submit to a CA. The private key stays in the data directory.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RequestCertificate {
-    /// Domain of the host.
+    /// The host's domain.
     pub host: String,
-    /// Node number of a server in the cluster. Default: the server that handles this request.
+    /// ID of a cluster node. Default: the node that handles this request.
     #[arg(skip)]
     pub node: Option<u64>,
-    /// Additional name, such as *.example.org; may be given several times.
+    /// Additional DNS name, such as *.example.org. May be repeated.
     #[serde(default)]
     #[schema(default = json!([]))]
     #[arg(long = "name", value_name = "NAME")]
@@ -244,7 +246,7 @@ pub struct RequestCertificate {
     #[schema(default = "")]
     #[arg(long, default_value = "")]
     pub organization: String,
-    /// Unit of the organization.
+    /// Organizational unit.
     #[serde(default)]
     #[schema(default = "")]
     #[arg(long, default_value = "")]
@@ -259,17 +261,17 @@ pub struct RequestCertificate {
     #[schema(default = "")]
     #[arg(long, default_value = "")]
     pub state: String,
-    /// Country, in two capital letters.
+    /// Two-letter uppercase country code.
     #[serde(default)]
     #[schema(default = "")]
     #[arg(long, default_value = "")]
     pub country: String,
 }
 
-/// A signing request.
+/// A certificate signing request (CSR).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SigningRequest {
-    /// PEM. The private key stays on the server.
+    /// The CSR in PEM format. The private key stays on the node.
     pub request: String,
 }
 
@@ -321,10 +323,10 @@ impl Command for RequestCertificate {
     }
 }
 
-/// Delete shared certificates and ACME accounts that cannot be decrypted because the key for secrets is lost.
-/// Certificate files on the servers stay.
+/// Delete cluster-wide certificates and ACME accounts that cannot be decrypted because the encryption key is lost.
+/// Certificate files on the nodes are kept.
 ///
-/// If only this server lacks the key, the others still use what would be deleted.
+/// If only this node lacks the key, this deletes data that the other nodes are still using.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ForgetUnreadableCertificates {}
 
@@ -381,7 +383,7 @@ fn check_length(field: &'static str, text: &str) -> Result<(), OpsError> {
 fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
     let refuse = |field: &str, why: Text| Err(OpsError::Certificate(CertificateRefusal::of(field, why)));
     if request.names.len() > NAMES_MAX {
-        return refuse("names", text!("a request has at most 50 names"));
+        return refuse("names", text!("a request can have at most 50 names"));
     }
     for (field, text) in [
         ("organization", &request.organization),
@@ -398,7 +400,7 @@ fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
     if !country.is_empty() && !is_country {
         return refuse(
             "country",
-            text!("enter a country code of two capital letters, such as DE, or leave it empty"),
+            text!("enter a two-letter uppercase country code, such as DE, or leave it empty"),
         );
     }
     Ok(())

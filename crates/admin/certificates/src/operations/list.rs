@@ -1,4 +1,4 @@
-//! The certificates that a server uses, and those that it refuses.
+//! Operations that list a node's certificates and revocation lists.
 
 use ops::{
     certificates::{
@@ -13,10 +13,10 @@ use storage::{CertificateOrigin, StoredCertificate};
 use super::{ask, incompatible_version};
 use crate::{LocalCertificates, Vault};
 
-/// Ask a server for the certificates of its hosts.
+/// Queries a node for the certificate of each host.
 #[derive(Debug, Default)]
 pub struct ReadCertificates {
-    /// Node number of the server. Default: this one.
+    /// Node to query, or `None` for this one.
     pub node: Option<u64>,
 }
 
@@ -36,8 +36,8 @@ impl Operation for ReadCertificates {
     }
 }
 
-/// Marks the certificates that were ordered automatically. If the database does not answer, none are marked; the
-/// list is useful without it.
+/// Marks the certificates obtained through ACME. Database errors are ignored, since the list is still useful without
+/// the marks.
 async fn mark_ordered(cx: Call<'_>, hosts: &mut [HostCertificate]) {
     let kept = Vault::of(&cx).certificates().await.unwrap_or_default();
     for host in hosts.iter_mut().filter(|host| host.source == CertificateSource::PutIn) {
@@ -63,10 +63,10 @@ fn find_uncovered_services(cx: Call<'_>, hosts: &mut [HostCertificate]) {
     }
 }
 
-/// List the certificate of each host, with problems and advice.
+/// List each host's certificate, with any problems and recommendations.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListCertificates {
-    /// Node number of a server in the cluster. Default: the server that handles this request.
+    /// ID of a cluster node. Default: the node that handles this request.
     #[arg(skip)]
     pub node: Option<u64>,
 }
@@ -78,34 +78,34 @@ pub struct CertificateList {
     pub certificates: Vec<CertificateReport>,
 }
 
-/// Certificate of one host.
+/// Status of one host's certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = HostCertificate)]
 pub struct CertificateReport {
-    /// The host.
+    /// The host's domain.
     pub host: String,
-    /// `made` by the server (self-signed), `put-in` (imported by an operator), `acme` (ordered from an authority) or
-    /// `configuration`.
+    /// Origin of the certificate: `made` (self-signed by the server), `put-in` (imported by an administrator), `acme`
+    /// (issued through ACME) or `configuration`.
     pub source: String,
-    /// The configuration setting that names the file. Then it can be changed only there.
+    /// Where the certificate file is configured. If set, the certificate can only be changed there.
     pub configured_by: Option<String>,
-    /// Whether it is valid for the host's name.
+    /// Whether the certificate covers the host's domain.
     pub covers_host: bool,
     /// `self-signed`, `complete`, `incomplete` or `unknown`.
     pub chain_state: String,
-    /// Issuer of the last certificate in the chain, if that does not lead to a trusted authority.
+    /// Issuer of the last certificate, if the chain does not lead to a trusted CA.
     pub missing_issuer: Option<String>,
-    /// Days until the first certificate in the chain expires. None: the host has no certificate.
+    /// Days until the first certificate in the chain expires. None if the host has no certificate.
     pub days_left: Option<i64>,
     /// The highest severity in `advice`.
     pub state: Severity,
-    /// Advice, the most severe first.
+    /// Recommendations, most severe first.
     pub advice: Vec<String>,
-    /// The host's certificate first; each further one signed the one before.
+    /// Certificate chain: the host's certificate first, followed by each issuer in order.
     pub chain: Vec<CertificateFacts>,
-    /// A signing request whose certificate has not been imported yet, in PEM.
+    /// PEM signing request (CSR) whose certificate has not been imported yet.
     pub pending_request: Option<String>,
-    /// Creation time of that request.
+    /// When the pending signing request was created.
     pub pending_request_at: Option<Timestamp>,
 }
 
@@ -128,7 +128,7 @@ impl Command for ListCertificates {
     fn print(&self, list: &CertificateList) -> Printout {
         Printout::table(
             &list.certificates,
-            ["HOST", "STATE", "UNTIL", "KEY", "ISSUER", "SHA-256"],
+            ["HOST", "STATE", "EXPIRES", "KEY", "ISSUER", "SHA-256"],
             |host| {
                 let column = |take: fn(&CertificateFacts) -> String| or_dash(host.chain.first().map(take));
                 [
@@ -183,11 +183,10 @@ impl CertificateReport {
     }
 }
 
-/// List the revoked certificates of clients and other servers that a server refuses. Its configuration names the files
-/// (`tls.crl`).
+/// Lists the CRLs (`tls.crl`) that a node applies to client and remote server certificates.
 #[derive(Debug, Default)]
 pub struct ListRevocations {
-    /// Node number of the server. Default: this one.
+    /// Node to query, or `None` for this one.
     pub node: Option<u64>,
 }
 

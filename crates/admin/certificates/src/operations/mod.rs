@@ -1,5 +1,7 @@
-//! Certificates of the hosts. Each server keeps its own in files, so in a cluster each server is asked for them.
-//! Certificates for all servers are in the database as well, and every server updates its files from there.
+//! Operations on host certificates.
+//!
+//! Each node keeps its certificates in local files, so operations are directed at a specific node. Cluster-wide
+//! certificates are also stored in the database, and every node syncs its files from there.
 
 mod change;
 mod list;
@@ -27,7 +29,7 @@ pub fn declare(table: &mut impl Table) {
     table.add::<OrderCertificate>();
 }
 
-/// Logs twice a day which certificates expire soon.
+/// Builds the job that warns about expiring certificates twice a day.
 pub fn expiry_job(services: &Arc<Services>) -> Job {
     let job = Job::new(
         StaticText("Warn about expiring certificates"),
@@ -52,21 +54,21 @@ pub fn expiry_job(services: &Arc<Services>) -> Job {
     job.on_every_server()
 }
 
-/// Certificate files of this server.
+/// Access to this node's certificate files.
 pub trait LocalCertificates: Send + Sync {
-    /// Executes a request. Changes take effect at once.
+    /// Performs an action. Changes take effect immediately.
     fn handle(&self, action: CertificateAction) -> NodeReply<'_, Result<CertificateAnswer, CertificateRefusal>>;
 
-    /// Finds the private key for a chain: the key of the open signing request, or the present key.
+    /// Finds the private key for a chain, checking the pending CSR's key and the current key.
     fn key_for(&self, chain: &str) -> Option<Password>;
 
-    /// Domains of the services of a host, such as its chat rooms, in ASCII. Other servers connect to them.
+    /// Returns a host's service domains, such as its MUC domain, in ASCII form. Remote servers connect to these.
     fn service_domains(&self, host: &str) -> Vec<String>;
 }
 
 impl Subsystem for dyn LocalCertificates {}
 
-/// Sends a request to this server, or to the one with this node ID.
+/// Performs an action on the given node, defaulting to this one.
 async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Result<CertificateAnswer, OpsError> {
     let reply = match node {
         Some(node) if cx.clustering.node() != Some(node) => {
@@ -79,5 +81,5 @@ async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Resu
 }
 
 fn incompatible_version(node: Option<u64>) -> OpsError {
-    OpsError::no_answer(node.unwrap_or_default(), text!("it runs another version"))
+    OpsError::no_answer(node.unwrap_or_default(), text!("it is running an incompatible version"))
 }

@@ -1,20 +1,19 @@
-//! The metrics that have charts.
+//! Definitions of the charted metrics.
 
 use jiff::Timestamp;
 use ops::{cluster::NodeMetrics, hosts::HostDay};
 
 use crate::{format, language::Label};
 
-/// A metric that has a chart.
+/// Describes how to extract a metric from a sample and display it.
 pub(crate) struct Metric<T> {
     pub(super) label: Label,
     pub(super) unit: Unit,
-    /// Whether the values of several servers add up.
+    /// Whether values are summed across nodes. Otherwise, the maximum is shown.
     pub(super) is_summed: bool,
     pub(super) value: fn(&T) -> u64,
 }
 
-/// Unit of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unit {
     Count,
@@ -24,16 +23,16 @@ pub(super) enum Unit {
     TenthsPerSecond,
 }
 
-/// Values of several metrics at one time.
+/// A set of metric values recorded at one point in time.
 pub(crate) trait Sample {
-    /// The time.
+    /// Returns when the sample was taken.
     fn at(&self) -> Timestamp;
 }
 
-/// The metrics of servers that the overview shows.
+/// The node metrics shown on the overview page.
 pub(crate) const MAIN_METRICS: &[Metric<NodeMetrics>] = METRICS.split_at(4).0;
 
-/// All metrics of servers.
+/// All node metrics.
 pub(crate) const METRICS: &[Metric<NodeMetrics>] = &[
     Metric {
         label: Label("Sessions"),
@@ -60,7 +59,7 @@ pub(crate) const METRICS: &[Metric<NodeMetrics>] = &[
         value: |it| it.memory_bytes,
     },
     Metric {
-        label: Label("Processor wait time"),
+        label: Label("CPU wait time"),
         unit: Unit::Microseconds,
         is_summed: false,
         value: |it| it.processor_wait_micros,
@@ -97,10 +96,10 @@ pub(crate) const METRICS: &[Metric<NodeMetrics>] = &[
     },
 ];
 
-/// The metrics of a host, with one value for each day.
+/// Daily per-host metrics.
 pub(crate) const DAY_METRICS: &[Metric<HostDay>] = &[
     Metric {
-        label: Label("Active people"),
+        label: Label("Active users"),
         unit: Unit::Count,
         is_summed: true,
         value: |it| it.active_accounts,
@@ -126,7 +125,7 @@ pub(crate) const DAY_METRICS: &[Metric<HostDay>] = &[
 ];
 
 impl Unit {
-    /// A value with this unit.
+    /// Formats `value` with this unit.
     pub(super) fn text(self, value: u64) -> String {
         match self {
             Self::Count => format::count(value),

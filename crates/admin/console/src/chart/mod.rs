@@ -1,4 +1,5 @@
-//! Line charts as SVG. They are drawn on the server, so they need no script, and live updates change them like any text.
+//! SVG line charts. They are rendered server-side, so they work without JavaScript and receive live updates like any
+//! other markup.
 
 mod metrics;
 mod scale;
@@ -16,57 +17,57 @@ use crate::{
     language::{Label, filters, t3, translate_message},
 };
 
-/// Charts of several metrics, with the same lines and the same time range.
+/// One chart per metric, all sharing the same series and time range.
 #[derive(Template, Default)]
 #[template(path = "charts.html")]
 pub(crate) struct Charts {
     charts: Vec<Chart>,
-    /// Names of the lines, in the order of their colours.
+    /// Series names, in color order.
     names: Vec<String>,
     ticks: Vec<Tick>,
     marks: Vec<Mark>,
-    /// Reason why the metrics are unknown.
+    /// The error to show if the metrics could not be loaded.
     problem: Option<String>,
 }
 
 /// A chart of one metric.
 struct Chart {
     label: Label,
-    /// The latest value: the sum of all lines, or their maximum.
+    /// The latest value, aggregated across series as either a sum or a maximum.
     now: String,
-    /// Which of the two it is. `None` for a single line.
+    /// Names the aggregation used for `now`. `None` for a single series.
     now_is: Option<Label>,
     /// Text alternative for screen readers.
     description: String,
-    /// Labels of the scale, from the top.
+    /// Y-axis labels, top to bottom.
     scale: [String; 3],
-    /// SVG path data for each name.
+    /// SVG path data for each series.
     lines: Vec<String>,
-    /// The table for the script that shows the values under the pointer.
+    /// Tab-separated data for the hover tooltip.
     values: String,
 }
 
-/// A label of the time axis.
+/// A label on the time axis.
 struct Tick {
-    /// Position in percent.
+    /// Position as a percentage of the chart width.
     x: f64,
     text: String,
 }
 
-/// An outage of a server.
+/// A shaded band that marks a node outage.
 struct Mark {
-    /// Position and width in percent.
+    /// Left edge. Like `width`, a percentage of the chart width.
     x: f64,
     width: f64,
     is_failure: bool,
     text: String,
 }
 
-/// The time axis of charts.
+/// The x-axis shared by a set of charts.
 pub(crate) struct TimeAxis {
     pub(crate) from: Timestamp,
     pub(crate) until: Timestamp,
-    /// Time between two samples. A line has a gap where more than one is missing.
+    /// Sampling interval. A line is broken where two or more consecutive samples are missing.
     pub(crate) step: Duration,
     pub(crate) zone: TimeZone,
 }
@@ -74,13 +75,13 @@ pub(crate) struct TimeAxis {
 /// A time range that the user can choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Range {
-    /// Its value in the query.
+    /// Value of the `range` query parameter.
     pub(crate) key: &'static str,
     pub(crate) label: Label,
     pub(crate) span: Duration,
 }
 
-/// The ranges of the stored metrics of servers.
+/// Time ranges offered for stored node metrics.
 pub(crate) const RANGES: &[Range] = &[
     Range::hours("1h", Label("1 hour"), 1),
     Range::hours("6h", Label("6 hours"), 6),
@@ -89,7 +90,7 @@ pub(crate) const RANGES: &[Range] = &[
     Range::hours("30d", Label("30 days"), 30 * 24),
 ];
 
-/// Number of colours in the style sheet.
+/// Number of series colors that the stylesheet defines.
 const COLORS: usize = 8;
 
 impl Range {
@@ -100,14 +101,14 @@ impl Range {
         Self { key, label, span }
     }
 
-    /// The range that a query names.
+    /// Returns the range selected by the `range` query parameter.
     pub(crate) fn chosen(query: &Fields) -> Option<Self> {
         RANGES.iter().find(|range| range.key == query.raw("range")).copied()
     }
 }
 
 impl Charts {
-    /// Draws these metrics. Each series has a name and its samples, oldest first.
+    /// Builds a chart for each metric. A series is a name and its samples, oldest first.
     pub(crate) fn of<T: Sample>(metrics: &[Metric<T>], series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
         if series.iter().all(|(_, samples)| samples.is_empty()) {
             return Self::default();
@@ -120,7 +121,7 @@ impl Charts {
         }
     }
 
-    /// Draws a line for each server, or only for the one with this name, and marks their outages.
+    /// Builds charts with one series per node and marks outages. `only` restricts them to the named node.
     pub(crate) fn of_servers(metrics: &[Metric<NodeMetrics>], history: &ClusterHistory, only: Option<&str>) -> Self {
         let is_shown = |name: &str| only.is_none_or(|only| only == name);
         let servers = history.servers.iter().filter(|(name, _)| is_shown(name));
@@ -133,6 +134,7 @@ impl Charts {
             step: history.step,
             zone: format::zone(),
         };
+
         let outages = history.outages.iter().filter(|outage| is_shown(&outage.server));
         let marks = outages.map(|outage| {
             let x = axis.place(outage.began_at);
@@ -141,7 +143,7 @@ impl Charts {
                 width: ((axis.place(outage.ended_at.unwrap_or(axis.until)) - x) * 10.0).round() / 10.0,
                 is_failure: outage.cause != OutageCause::Stopped,
                 text: t3(
-                    "{0}: {1}, {2}##server, cause and time",
+                    "{0}: {1}, {2}##node, cause and time",
                     &outage.server,
                     translate_message(outage.cause),
                     format::minute(&outage.began_at),
@@ -154,7 +156,7 @@ impl Charts {
         }
     }
 
-    /// No charts, for this reason.
+    /// Creates a placeholder that shows an error instead of charts.
     pub(crate) fn unknown(problem: String) -> Self {
         Self {
             problem: Some(problem),
@@ -168,19 +170,19 @@ impl Charts {
 }
 
 impl TimeAxis {
-    /// The position of a time, in percent of the width, with one decimal.
+    /// Returns the x-coordinate of `time` as a percentage of the width, rounded to one decimal place.
     fn place(&self, time: Timestamp) -> f64 {
         let whole = self.until.duration_since(self.from).as_secs_f64().max(1.0);
         let permille = time.duration_since(self.from).as_secs_f64() / whole * 1_000.0;
         permille.round().clamp(0.0, 1_000.0) / 10.0
     }
 
-    /// Whether a line connects samples with these times.
+    /// Returns whether two samples are close enough to be joined by a line.
     fn connects(&self, earlier: Timestamp, later: Timestamp) -> bool {
         later.duration_since(earlier).unsigned_abs() < self.step * 3
     }
 
-    /// A time, as exact as the samples are.
+    /// Formats `time` with a precision that matches the sampling interval.
     fn text(&self, time: Timestamp) -> String {
         let pattern = match self.step.as_secs() {
             0..60 => "%H:%M:%S",
@@ -197,6 +199,7 @@ impl Chart {
         let lines: Vec<Vec<(Timestamp, u64)>> = series.iter().map(|(_, samples)| points(samples)).collect();
         let peak = lines.iter().flatten().map(|(_, value)| *value).max().unwrap_or(0);
         let half = scale::half(peak, metric.unit);
+
         let latest = lines.iter().filter_map(|line| line.last());
         let latest = latest
             .filter(|(at, _)| axis.connects(*at, axis.until))
@@ -207,14 +210,15 @@ impl Chart {
             latest.max()
         };
         let now = now.map_or_else(|| "–".to_owned(), |now| metric.unit.text(now));
+
         let top = half.saturating_mul(2);
         Self {
             label: metric.label,
             description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.text(peak)),
             now,
             now_is: (lines.len() > 1).then_some(match metric.is_summed {
-                true => Label("total##of all servers"),
-                false => Label("highest##of all servers"),
+                true => Label("total##of all nodes"),
+                false => Label("highest##of all nodes"),
             }),
             scale: [top, half, 0].map(|value| metric.unit.text(value)),
             lines: lines.iter().map(|line| path(line, top, axis)).collect(),
@@ -223,13 +227,14 @@ impl Chart {
     }
 }
 
-/// Path data in a box of 100 by 100. Each part begins with a line of no length, so that a single sample is a dot.
+/// Builds SVG path data for a 100×100 view box. Each subpath starts with a zero-length segment so that an isolated
+/// sample shows as a dot.
 fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
     let mut path = String::new();
     for part in line.chunk_by(|(earlier, _), (later, _)| axis.connects(*earlier, *later)) {
         for (index, (at, value)) in part.iter().enumerate() {
             let (x, y) = (axis.place(*at), 100.0 - *value as f64 / top as f64 * 100.0);
-            // Writing to a string does not fail.
+            // Writing to a `String` cannot fail.
             let _ = match index {
                 0 => write!(path, "M{x:.1} {y:.1}h0"),
                 _ => write!(path, "L{x:.1} {y:.1}"),
@@ -239,7 +244,8 @@ fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
     path
 }
 
-/// A row with the names, and one for each time: position, time, and the value of each line. Tabs separate them.
+/// Builds the tab-separated tooltip data: a header row of series names, then one row per timestamp with its position,
+/// the formatted time and each series' value.
 fn values<'a, T>(
     names: impl Iterator<Item = &'a str>,
     lines: &[Vec<(Timestamp, u64)>],
@@ -272,7 +278,7 @@ mod tests {
         ops::time(minute * 60_000_000)
     }
 
-    /// The first 100 minutes of 1970. A sample is a minute and a number of sessions.
+    /// Builds a history covering the 100 minutes after the Unix epoch, from `(minute, sessions)` samples.
     fn history(servers: &[(&str, &[(i64, u64)])]) -> ClusterHistory {
         let sample = |&(at, sessions): &(i64, u64)| NodeMetrics {
             at: minute(at),
@@ -301,7 +307,7 @@ mod tests {
         let sessions = &charts.charts[0];
         assert_eq!(sessions.scale, ["40", "20", "0"]);
         assert_eq!(sessions.lines[0], "M0.0 100.0h0L1.0 50.0M50.0 7.5h0");
-        assert_eq!(sessions.description, "Sessions: now 5, peak 37", "a is gone");
+        assert_eq!(sessions.description, "Sessions: now 5, peak 37", "node a has no recent sample");
         let rows: Vec<&str> = sessions.values.lines().collect();
         assert_eq!((rows[0], rows[2]), ("a\tb\tc", "1.0\t1970-01-01 00:01\t20\t10\t"));
         assert_eq!(Charts::of_servers(MAIN_METRICS, &history, Some("b")).names, ["b"]);

@@ -1,11 +1,11 @@
-//! Round values and round times for the axes of charts.
+//! Chooses round tick values for chart axes.
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Tick, TimeAxis, metrics::Unit};
 
 const DAY_SECS: i64 = 86_400;
-/// Distances of two labels on the time axis, in seconds.
+/// Candidate intervals between time axis ticks.
 const TICK_SECS: [i64; 17] = [
     10,
     30,
@@ -25,12 +25,12 @@ const TICK_SECS: [i64; 17] = [
     28 * DAY_SECS,
     91 * DAY_SECS,
 ];
-/// Maximum number of labels on the time axis. More do not fit on a phone.
+/// Maximum number of time axis labels that fit on a phone screen.
 const TICKS_MAX: i64 = 5;
 
-/// The middle of a scale that begins at 0 and has room for `peak`. It is a round number in its unit.
+/// Returns the midpoint of a zero-based scale that fits `peak`, rounded up to a round number in `unit`.
 pub(super) fn half(peak: u64, unit: Unit) -> u64 {
-    // Without a minimum, the noise of an idle server would fill the chart.
+    // Without a minimum, noise from an idle node would fill the chart.
     let minimum = match unit {
         Unit::Count => 1,
         Unit::TenthsPerSecond => 10,
@@ -38,6 +38,7 @@ pub(super) fn half(peak: u64, unit: Unit) -> u64 {
         Unit::Microseconds => 1_000,
         Unit::Bytes => 1_024,
     };
+
     let needed = peak.div_ceil(2).max(minimum);
     let size = if unit == Unit::Bytes {
         1 << (needed.ilog2() / 10 * 10)
@@ -50,19 +51,20 @@ pub(super) fn half(peak: u64, unit: Unit) -> u64 {
     round.find(|half| *half >= needed).unwrap_or(needed)
 }
 
-/// Labels at round times of the axis's time zone.
+/// Returns ticks at round times in the axis's time zone.
 pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
     let span = axis.until.duration_since(axis.from).as_secs();
     let step = TICK_SECS
         .into_iter()
         .find(|step| span / step < TICKS_MAX)
         .unwrap_or(span);
+
     let offset = |time: Timestamp| i64::from(axis.zone.to_offset(time).seconds());
     let local = axis.from.as_second() + offset(axis.from);
     let first = axis.from + SignedDuration::from_secs((-local).rem_euclid(step));
     let times = (0..TICKS_MAX).map(|index| {
         let time = first + SignedDuration::from_secs(index * step);
-        // A day stays at midnight when summer time begins or ends.
+        // Keep daily ticks at midnight across DST transitions.
         let shift = if step < DAY_SECS {
             0
         } else {
@@ -70,6 +72,7 @@ pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
         };
         time + SignedDuration::from_secs(shift)
     });
+
     let tick = |time: Timestamp| {
         let local = time.to_zoned(axis.zone.clone());
         let is_midnight = (local.hour(), local.minute()) == (0, 0);
@@ -117,7 +120,7 @@ mod tests {
             ("2026-12-01T08:10Z", 24, "18:00 12-02 06:00 12:00"),
             ("2026-12-01T08:10Z", 7 * 24, "12-03 12-05 12-07"),
         ] {
-            let from: Timestamp = from.parse().expect("a time");
+            let from: Timestamp = from.parse().expect("valid timestamp");
             let axis = TimeAxis {
                 from,
                 until: from + SignedDuration::from_hours(hours),

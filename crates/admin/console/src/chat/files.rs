@@ -1,4 +1,4 @@
-//! Files of the chat client: the directory `dist` of the npm package converse.js.
+//! Serves the web client's files from the `dist` directory of the converse.js npm package.
 
 use std::path::PathBuf;
 
@@ -17,16 +17,16 @@ use crate::{
     static_files::{self, is_name},
 };
 
-/// The installed client.
+/// An installed copy of Converse.js.
 pub(super) struct Client {
-    /// Directory of its files.
+    /// The package's `dist` directory.
     directory: PathBuf,
-    /// Its version, which is a part of their paths.
+    /// Package version, included in URL paths for cache busting.
     pub(super) version: String,
 }
 
 impl Client {
-    /// Finds the client. `None` if it is not installed, or the chat page is off.
+    /// Locates the web client. Returns `None` if it is not installed or is disabled.
     pub(super) async fn find(page: &ChatPage) -> Option<Self> {
         let package = page.package().await?;
         let description = fs::read(package.join("package.json")).await.ok()?;
@@ -39,7 +39,7 @@ impl Client {
     }
 }
 
-/// Handler for the client's files. Browsers keep them, because those of another version have other paths.
+/// Serves one of the client's files. Paths are versioned, so browsers can cache them indefinitely.
 pub(super) async fn send(State(pages): State<ChatPages>, Path((version, path)): Path<(String, String)>) -> Response {
     let client = Client::find(&pages.page).await;
     let Some(client) = client.filter(|client| client.version == version) else {

@@ -1,12 +1,9 @@
-//! `/chat`: a chat client for browsers, which is Converse.js. It is a program of its own: this page loads it from the
-//! directory in which it is installed, and tells it the host, the address for WebSocket and the language.
+//! `/chat`: the web client. Converse.js is installed separately; this page loads it from its installation directory and
+//! passes it the host, the WebSocket URL and the language.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the page, and what its scripts may do | here |
-//! | the files of the client | `files` |
-//! | settings of the client, and what it shows first | `/web/assets/chat.js` |
-//! | long contact lists | `/web/assets/contacts.js` |
+//! This module renders the page and sets its content security policy, and `files` serves the client's files.
+//! `/web/assets/chat.js` configures the client and its start screen, and `/web/assets/contacts.js` handles large
+//! rosters.
 
 mod files;
 
@@ -56,21 +53,21 @@ struct Page<'a> {
     style: &'static str,
     script: &'static str,
     domain: &'a str,
-    /// Path of the client's files.
+    /// URL path prefix of the client's files.
     files: &'a str,
-    /// Beginning of the addresses of uploaded files.
+    /// URL prefix of uploaded files.
     uploads: &'a str,
-    /// Language that the user has chosen on a page of this server. Empty: the client asks the browser, because it
-    /// speaks more languages than these pages.
+    /// The language explicitly selected on one of this server's pages. If empty, the client follows the browser's
+    /// preference, since it supports more languages than these pages do.
     language: &'a str,
     has_account_page: bool,
-    /// Whether every user can invite people who have no account.
+    /// Whether regular users can send invitations that create accounts.
     users_may_invite: bool,
     providers: Vec<Link>,
     signed_on: Option<SignedOn>,
 }
 
-/// The login of a user who has come by single sign-on or a hand-over. The client uses it without asking.
+/// Credentials for logging in automatically, after SSO or a login handed over from another page.
 struct SignedOn {
     jid: String,
     password: String,
@@ -78,19 +75,19 @@ struct SignedOn {
     csrf: String,
 }
 
-/// Path of the page.
 pub(crate) const PATH: &str = "/chat";
 
-/// Content security policy. The client's scripts are those of this server, and it connects to no other one. It needs
-/// WebAssembly for encryption (OMEMO), and sets the style of single elements. Pictures on other servers are not loaded:
-/// their senders would learn the reader's address. `{uploads}` and `{sockets}` are replaced.
+/// Content security policy template, with `{uploads}` and `{sockets}` placeholders.
+///
+/// The client may load scripts from and connect to this server only. It needs WebAssembly for OMEMO encryption, and
+/// inline styles. Third-party images are blocked because they would reveal the reader's IP address to the sender.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self' 'unsafe-inline'; \
                       font-src 'self'; img-src 'self' data: blob: {uploads}; media-src 'self' blob: {uploads}; \
                       connect-src 'self' {uploads} {sockets}; form-action 'self'; frame-ancestors 'none'; \
                       base-uri 'none'";
 
-/// Builds the router of the chat page, for the listeners for web clients. It needs the files of [`invite_pages`] at the
-/// same address.
+/// Builds the web client's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// assets on the same origin.
 ///
 /// [`invite_pages`]: crate::invite_pages
 pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
@@ -108,7 +105,7 @@ pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
         .with_state(state)
 }
 
-/// Path of the page for a user, with their address filled in. After the login, the chat with `contact` is open.
+/// Returns a web client link that prefills `user`'s JID and opens a chat with `contact` after login.
 pub(crate) fn path(user: &str, contact: Option<&str>) -> String {
     fields::address(PATH, &[("user", user), ("with", contact.unwrap_or_default())])
 }
@@ -124,20 +121,22 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     ) = (&pages, request_checks::client(&request));
     let (Parts { headers, uri, .. }, _) = request.into_parts();
     let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
+
     if !page.is_enabled() {
-        return error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."));
+        return error_page::bare(StatusCode::NOT_FOUND, t("Page not found."));
     }
     let Some(client) = Client::find(page).await else {
         return error_page::bare(
             StatusCode::NOT_FOUND,
             t(
-                "The chat client (Converse.js) is not installed yet. To download it, run this in Hearth’s source \
+                "The web client (Converse.js) is not installed. To download it, run this in Hearth’s source \
                  directory: cargo xtask web-client",
             ),
         );
     };
+
     let requested = requested_host(&headers);
-    // Several hosts may share one address. Then the user in the link tells the host.
+    // Several virtual hosts may share one hostname, so prefer the domain of the JID in the link.
     let users_host = query.raw("user").split_once('@').map(|(_, host)| host);
     let users_host = users_host.filter(|host| page.domain_at(host) == *host);
     let domain = page.domain_at(
@@ -146,6 +145,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
             .unwrap_or_default(),
     );
     let uploads = page.origin(&domain);
+
     let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_address_allowed(peer));
     let signed_on = match peer {
         Some(client) if has_account_page => pages.signed_on(&headers, query.raw("user"), client).await,
@@ -162,6 +162,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         &fields::address(PATH, &[("with", query.raw("with"))]),
     );
     providers.retain(|_| has_account_page);
+
     let html = rendered(&Page {
         brand: Brand::of(page, &domain),
         style: assets::chat_style(),
@@ -180,7 +181,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 }
 
 impl ChatPages {
-    /// The login that this browser has, unless the link is for another user.
+    /// Returns credentials for this browser's account portal login, unless the link names a different user.
     async fn signed_on(&self, headers: &HeaderMap, wanted: &str, client: IpAddr) -> Result<Option<SignedOn>, OpsError> {
         let user = self_service::user(&self.self_service, self.channel, headers, client).await?;
         let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {
@@ -188,7 +189,7 @@ impl ChatPages {
         };
         let password = self
             .self_service
-            .chat_password(&user, t("Chat page in a browser"))
+            .chat_password(&user, t("Web client"))
             .await?;
         Ok(password.map(|password| SignedOn {
             jid: user.jid.to_string(),
@@ -198,15 +199,18 @@ impl ChatPages {
     }
 }
 
-/// Host and port in the `Host` header. `None` if they have signs that could change the policy.
+/// Parses the `Host` header. Returns `None` if it contains characters that could alter the content security policy.
 fn requested_host(headers: &HeaderMap) -> Option<Authority> {
     let host = headers.get(HOST)?.to_str().ok()?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
-    host.parse().ok().filter(|_| host.bytes().all(is_plain))
+    if !host.bytes().all(is_plain) {
+    return None;
+    }
+    host.parse().ok()
 }
 
 fn policy(host: Option<&Authority>, uploads: &str) -> String {
-    // COMPAT(Safari, 15): for it, 'self' has no WebSockets.
+    // COMPAT(Safari, 15): 'self' does not match WebSocket URLs.
     let sockets = host.map(|host| format!("ws://{host} wss://{host}"));
     POLICY
         .replace("{uploads}", uploads)

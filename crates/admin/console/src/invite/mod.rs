@@ -1,6 +1,7 @@
-//! Pages for people who got a link: to create an account, to add a contact, or to set a new password. They have no
-//! login. The token in the link is all that they need. A GET request changes nothing, because chat apps load links to
-//! show previews.
+//! Landing pages for invitation links, which create an account, add a contact or reset a password.
+//!
+//! No login is required: the token in the link is the only credential. GET requests must have no side effects, because
+//! chat apps fetch links to generate previews.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -42,7 +43,7 @@ use crate::{
 struct InvitePages {
     self_service: Arc<SelfService>,
     channel: Channel,
-    /// Changes in progress.
+    /// Tracks in-flight form submissions.
     changes: TaskTracker,
 }
 
@@ -52,7 +53,7 @@ struct InvitePage<'a> {
     brand: Brand,
     heading: String,
     host: &'a str,
-    /// Name of the new account, if the invitation has one.
+    /// The new account's username, if the invitation specifies one.
     fixed_name: Option<&'a str>,
     can_register: bool,
     uri: &'a str,
@@ -83,7 +84,7 @@ struct DonePage {
     address: String,
     /// Whether an administrator must approve the account first.
     is_waiting: bool,
-    /// Path of the chat page, if there is one.
+    /// Link to the web client, if it is available.
     chat: Option<String>,
     device: Device,
 }
@@ -94,14 +95,14 @@ struct NoticePage {
     brand: Brand,
 }
 
-/// What a request tells about its sender.
+/// Information about the visitor, taken from the request headers.
 struct Visitor {
     device: Device,
-    /// Host name at which the browser has reached this server.
+    /// The hostname that the browser requested.
     host: String,
 }
 
-/// Errors in a form, by the field that they belong to.
+/// Validation errors, by form field.
 #[derive(Default)]
 struct Wrong {
     name: Option<String>,
@@ -109,7 +110,7 @@ struct Wrong {
     other: Option<String>,
 }
 
-/// Maximum size of a form in bytes.
+/// Maximum body size for forms on end-user pages.
 pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 
 impl FromRef<InvitePages> for Channel {
@@ -118,9 +119,11 @@ impl FromRef<InvitePages> for Channel {
     }
 }
 
-/// Builds the router of these pages for a listener that everybody can reach. The listener must tell the address of the
-/// client as the one of the console does. A change is a task of `changes`, because it goes on when its browser
-/// disconnects. Wait for these tasks before the database closes.
+/// Builds the invitation router for a public listener. The listener must attach the client's IP address to each
+/// request, as the console listener does.
+///
+/// Form submissions are spawned on `changes` so that they complete even if the browser disconnects. Wait for those
+/// tasks before closing the database.
 pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &TaskTracker) -> Router {
     let state = InvitePages {
         self_service,
@@ -144,7 +147,7 @@ async fn logo(State(pages): State<InvitePages>, Path(domain): Path<String>) -> R
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
     let Some(client) = request_checks::client(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("The address of this client is unknown."));
+        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::of(&request);
     match pages.self_service.services().invitations.open(&token, client).await {
@@ -159,12 +162,13 @@ async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, reque
 
 async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
     let Some(client) = request_checks::client(&request) else {
-        return error_page::bare(StatusCode::FORBIDDEN, t("The address of this client is unknown."));
+        return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     let visitor = Visitor::of(&request);
-    // A form that is too large has no fields.
+    // An oversized form is treated as empty.
     let bytes = to_bytes(request.into_body(), FORM_BYTES_MAX).await;
     let form = Fields::parse(&bytes.unwrap_or_default());
+
     let changes = pages.changes.clone();
     let change = async move { pages.accept(&token, &form, client, &visitor).await };
     let change = language::Locale::current().scope(change);
@@ -179,20 +183,21 @@ impl InvitePages {
         &self.self_service.services().chat_page
     }
 
-    /// Does what the form asks for.
+    /// Redeems the invitation by creating the account or setting the password.
     async fn accept(&self, token: &str, form: &Fields, client: IpAddr, visitor: &Visitor) -> Response {
         let invitations = &self.self_service.services().invitations;
         let invitation = match invitations.open(token, client).await {
             Ok(invitation) => invitation,
             Err(error) => return self.refusal(visitor, &error),
         };
+
         let password = Password::new(form.raw("password").to_owned());
         let (done, heading, contact) = match invitation.info.purpose {
             InvitationFor::Password => {
                 let done = invitations.set_password(token, &password, client).await;
                 (
                     done.map(|address| (address, false)),
-                    t("Your new password is set"),
+                    t("Your password has been changed"),
                     None,
                 )
             }
@@ -207,6 +212,7 @@ impl InvitePages {
             Err(error @ OpsError::NoInvitation) => return self.refusal(visitor, &error),
             Err(error) => return self.show(&invitation, visitor, form, Wrong::of(&error)).await,
         };
+
         let has_chat = !is_waiting && self.chat_page().package().await.is_some();
         let page = DonePage {
             brand: Brand::of(self.chat_page(), &invitation.info.host),
@@ -223,7 +229,7 @@ impl InvitePages {
         let Some(chat) = &page.chat else {
             return rendered(&page);
         };
-        // Without this login, the chat page asks for the password.
+        // Log the user in, so that the web client does not prompt for the password again.
         let login = self.self_service.hand_over(&page.address, &password, client).await;
         let login = login.ok().flatten();
         let cookie = login.and_then(|token| Cookie::User.set(&token.reveal(), self.channel));
@@ -234,7 +240,7 @@ impl InvitePages {
         }
     }
 
-    /// The page of a valid invitation.
+    /// Renders the page for a valid invitation.
     async fn show(&self, invitation: &OpenInvitation, visitor: &Visitor, form: &Fields, wrong: Wrong) -> Response {
         let (info, status) = (&invitation.info, wrong.status());
         let has_chat = self.chat_page().package().await.is_some();
@@ -267,10 +273,11 @@ impl InvitePages {
         (status, page).into_response()
     }
 
-    /// The page for a link that is not valid, or cannot be read now. Its purpose is not known.
+    /// Renders the error page for a link that is invalid or cannot be looked up. The wording is generic because the
+    /// link's purpose is unknown.
     fn refusal(&self, visitor: &Visitor, error: &OpsError) -> Response {
         if !matches!(error, OpsError::NoInvitation) {
-            let why = t("The server cannot answer now. Try again later.");
+            let why = t("The server is temporarily unavailable. Try again later.");
             return error_page::bare(error_page::status(error), why);
         }
         let brand = Brand::of(self.chat_page(), &self.chat_page().domain_at(&visitor.host));
@@ -292,7 +299,7 @@ impl Wrong {
         let mut wrong = Self::default();
         match error {
             OpsError::NoAccountAddress(_) => {
-                wrong.name = Some(t("choose a name of letters and digits, without spaces").to_owned());
+                wrong.name = Some(t("choose a username that contains only letters and digits, with no spaces").to_owned());
             }
             OpsError::NameTaken => wrong.name = Some(translate_message(error)),
             OpsError::Password(_) => wrong.password = Some(translate_message(error)),

@@ -1,10 +1,11 @@
-//! Reads the translations of a language from its file in `/web/locales` (gettext).
+//! Parses the gettext catalogs in `/web/locales`.
 
 use std::collections::HashMap;
 
 use polib::{message::MessageView, po_file::parse_from_reader};
 
-/// All translations by their English text, in the form that the source code has: see the module `language`.
+/// Parses a PO file, skipping fuzzy and untranslated entries. Keys use the source code notation described in the
+/// `language` module.
 pub(super) fn read(file: &str) -> HashMap<String, String> {
     match parse_from_reader(file.as_bytes()) {
         Ok(catalog) => catalog
@@ -13,7 +14,7 @@ pub(super) fn read(file: &str) -> HashMap<String, String> {
             .map(|message| (key(message), translation(message)))
             .collect(),
         Err(error) => {
-            tracing::error!(%error, "could not read the translations of the console");
+            tracing::error!(%error, "failed to parse console translations");
             HashMap::new()
         }
     }

@@ -1,4 +1,5 @@
-//! Template filters that translate texts, and one for addresses. A text is trusted HTML; the values in it are escaped.
+//! Template filters for translation and formatting. Translatable strings are trusted HTML; interpolated values are
+//! escaped.
 #![expect(unreachable_pub, reason = "the macro generates public items")]
 
 use std::fmt::Display;
@@ -13,19 +14,19 @@ use jiff::Timestamp;
 use super::{filled, form};
 use crate::format;
 
-/// Translates a text.
+/// Translates a string.
 #[askama::filter_fn]
 pub(crate) fn t(text: &'static str, _: &dyn Values) -> Result<Safe<&'static str>> {
     Ok(Safe(super::t(text)))
 }
 
-/// Translates a text with one value.
+/// Translates a string with one placeholder.
 #[askama::filter_fn]
 pub(crate) fn t1<A: Display>(text: &'static str, _: &dyn Values, first: A) -> Result<Safe<String>> {
     Ok(Safe(filled(super::t(text), &[&escape(first, Html)?])))
 }
 
-/// Translates a text with two values.
+/// Translates a string with two placeholders.
 #[askama::filter_fn]
 pub(crate) fn t2<A: Display, B: Display>(
     text: &'static str,
@@ -37,7 +38,7 @@ pub(crate) fn t2<A: Display, B: Display>(
     Ok(Safe(filled(super::t(text), &values)))
 }
 
-/// Translates a text with three values.
+/// Translates a string with three placeholders.
 #[askama::filter_fn]
 pub(crate) fn t3<A: Display, B: Display, C: Display>(
     text: &'static str,
@@ -50,7 +51,7 @@ pub(crate) fn t3<A: Display, B: Display, C: Display>(
     Ok(Safe(filled(super::t(text), &values)))
 }
 
-/// Translates a text with singular and plural form.
+/// Translates a string with plural forms.
 #[askama::filter_fn]
 pub(crate) fn n<C: Count>(text: &'static str, _: &dyn Values, count: C) -> Result<Safe<String>> {
     let count = count.count();
@@ -65,7 +66,7 @@ pub(crate) fn n1<C: Count, A: Display>(text: &'static str, _: &dyn Values, count
     Ok(Safe(filled(form(text, count), &values)))
 }
 
-/// A number that selects singular or plural.
+/// An integer that can select a plural form.
 pub(crate) trait Count {
     fn count(&self) -> u64;
 }
@@ -94,7 +95,7 @@ impl<C: Count + ?Sized> Count for &C {
     }
 }
 
-/// A time, or a reference to one.
+/// A `Timestamp` behind any number of references.
 pub(crate) trait Time {
     fn time(&self) -> Timestamp;
 }
@@ -111,7 +112,7 @@ impl<T: Time + ?Sized> Time for &T {
     }
 }
 
-/// Addresses that break before an @, and after slashes and commas, where they are too long for one line.
+/// Lets long JIDs, URLs and lists wrap by inserting `<wbr>` before `@` and after slashes and commas.
 #[askama::filter_fn]
 pub(crate) fn address<A: Display>(address: A, _: &dyn Values) -> Result<Safe<String>> {
     let address = escape(address, Html)?.to_string();
@@ -119,7 +120,7 @@ pub(crate) fn address<A: Display>(address: A, _: &dyn Values) -> Result<Safe<Str
     Ok(Safe(address.replace(',', ",<wbr>")))
 }
 
-/// A time as its distance from now, such as "2 minutes ago". The exact time is under the pointer.
+/// Renders a relative time such as "2 minutes ago", with the exact time as a tooltip.
 #[askama::filter_fn]
 pub(crate) fn ago<A: Time>(time: A, _: &dyn Values) -> Result<Safe<String>> {
     let time = &time.time();
@@ -129,19 +130,19 @@ pub(crate) fn ago<A: Time>(time: A, _: &dyn Values) -> Result<Safe<String>> {
     )))
 }
 
-/// Writes a label of another crate with a capital letter.
+/// Capitalizes a label from another crate.
 #[askama::filter_fn]
 pub(crate) fn capitalized<A: Display>(label: A, _: &dyn Values) -> Result<String> {
     Ok(super::capitalized(&label.to_string()))
 }
 
-/// Writes a message that stands alone as a sentence.
+/// Capitalizes and punctuates a message so that it reads as a full sentence.
 #[askama::filter_fn]
 pub(crate) fn sentence<A: Display>(message: A, _: &dyn Values) -> Result<String> {
     Ok(super::sentence(&message.to_string()))
 }
 
-/// Translates a message of another crate.
+/// Translates a message from another crate.
 #[askama::filter_fn]
 pub(crate) fn translate_message<A: Translatable>(message: A, _: &dyn Values) -> Result<String> {
     Ok(super::translate_message(message))

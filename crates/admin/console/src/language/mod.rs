@@ -1,17 +1,16 @@
-//! Translation of the console's texts.
+//! Localization.
 //!
-//! Texts are written in English where they are used, and serve as their own keys: `{{ "Add host"|t }}` in a
-//! template, `t("Add host")` in Rust. Each other language has a file in `/web/locales`. The middleware
-//! `set_language` chooses the language of a request; it is stored in the task, like a log span.
+//! Strings are written inline in English and serve as their own keys: `{{ "Add host"|t }}` in a template,
+//! `t("Add host")` in Rust. Every other language has a catalog in `/web/locales`. The `set_language` middleware selects
+//! each request's language and stores it in a task-local.
 //!
-//! - `{0}`, `{1}`, … are placeholders for values: `t1("Server {0}", name)`. In a template, values are escaped, and the
-//!   text is HTML.
-//! - A text with a number has singular and plural, separated by a bar: `n("{0} account|{0} accounts", count)`.
-//! - A note for translators follows `##`. It distinguishes uses of one English word: `"Read##verb"`.
-//! - A text in a constant is a [`Label`].
-//! - Messages of other crates are created by `text!`, and translated by `translate_message`.
+//! - `{0}`, `{1}`, … are placeholders: `t1("Node {0}", name)`. In templates, the string is HTML and values are escaped.
+//! - A vertical bar separates singular and plural forms: `n("{0} account|{0} accounts", count)`.
+//! - `##` introduces a context note that disambiguates a string for translators: `"Read##verb"`.
+//! - Constants use [`Label`], which defers translation until display.
+//! - Other crates create messages with `text!`, and `translate_message` translates them.
 //!
-//! A text without a translation is shown in English.
+//! Untranslated strings fall back to English.
 
 mod catalog;
 pub(crate) mod filters;
@@ -29,16 +28,17 @@ use std::{
 use i18n::Translatable;
 pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_of_form, time_zone};
 
-/// A language.
+/// A supported UI language.
 pub(crate) struct Language {
     /// Language tag (RFC 5646).
     pub(crate) tag: &'static str,
-    /// Name of the language in that language.
+    /// The language's native name.
     pub(crate) name: &'static str,
-    /// Index of the form for a number: 0 is the first one. Same rule as `Plural-Forms` in the file.
+    /// Maps a count to a zero-based plural form index. Must match the catalog's `Plural-Forms` header.
     form: fn(u64) -> usize,
-    /// Content of the file with the translations.
+    /// Contents of the PO file. Empty for English.
     file: &'static str,
+    /// Parsed from `file` on first use.
     texts: OnceLock<HashMap<String, String>>,
 }
 
@@ -59,58 +59,58 @@ static LANGUAGES: [Language; 3] = [
     ),
 ];
 
-/// A text in a constant. It is translated when it is displayed.
+/// A translatable string for use in constants. It is translated when displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Label(pub(crate) &'static str);
 
-/// All languages, the default one first.
+/// Returns all languages, starting with the default.
 pub(crate) fn all() -> &'static [Language] {
     &LANGUAGES
 }
 
-/// Translates a text to the language of the request.
+/// Translates a string into the current request's language.
 pub(crate) fn t(text: &'static str) -> &'static str {
     current().find(text).unwrap_or_else(|| without_note(text))
 }
 
-/// Translates a text with a value for `{0}`.
+/// Translates a string and fills in `{0}`.
 pub(crate) fn t1(text: &'static str, value: impl Display) -> String {
     filled(t(text), &[&value])
 }
 
-/// Translates a text with values for `{0}` and `{1}`.
+/// Translates a string and fills in `{0}` and `{1}`.
 pub(crate) fn t2(text: &'static str, first: impl Display, second: impl Display) -> String {
     filled(t(text), &[&first, &second])
 }
 
-/// Translates a text with values for `{0}` to `{2}`.
+/// Translates a string and fills in `{0}` through `{2}`.
 pub(crate) fn t3(text: &'static str, first: impl Display, second: impl Display, third: impl Display) -> String {
     filled(t(text), &[&first, &second, &third])
 }
 
-/// Translates a text with singular and plural. `{0}` is the number.
+/// Translates a string with plural forms and substitutes `count` for `{0}`.
 pub(crate) fn n(text: &'static str, count: u64) -> String {
     filled(form(text, count), &[&crate::format::count(count)])
 }
 
-/// Translates a message of another crate.
+/// Translates a message from another crate.
 pub(crate) fn translate_message(message: impl Translatable) -> String {
     message.text().translate(&find_message)
 }
 
-/// Translates a label that another crate has as a `StaticText`, such as that of a room's setting.
+/// Translates a label that another crate declares as a `StaticText`, such as a room setting's.
 pub(crate) fn translate_label(label: &str) -> String {
     find_message(label).map_or_else(|| label.to_owned(), Cow::into_owned)
 }
 
-/// The text of a page for a template of another crate. Other crates write for terminals and logs, too, and use the
-/// apostrophe that every keyboard has.
+/// Looks up another crate's message template. Those also appear in terminals and logs and so use ASCII apostrophes,
+/// which the English fallback replaces with typographic ones.
 fn find_message(template: &str) -> Option<Cow<'static, str>> {
     let translation = current().find(template).map(Cow::Borrowed);
     translation.or_else(|| template.contains('\'').then(|| Cow::Owned(template.replace('\'', "’"))))
 }
 
-/// Writes a message with a capital letter. Addresses and other values at its beginning do not change.
+/// Capitalizes a message, unless it starts with a JID, domain or similar value.
 fn capitalized(message: &str) -> String {
     let first = message.split([' ', ',', ':']).next().unwrap_or_default();
     let is_word = first != "localhost" && first.chars().all(|letter| letter.is_alphabetic() || letter == '-');
@@ -121,7 +121,7 @@ fn capitalized(message: &str) -> String {
     }
 }
 
-/// Writes a message with a capital letter and a full stop.
+/// Capitalizes a message and adds a period if it has no closing punctuation.
 fn sentence(message: &str) -> String {
     if message.ends_with(['.', '?', '!', '。', '？', '！']) {
         return capitalized(message);
@@ -129,7 +129,7 @@ fn sentence(message: &str) -> String {
     t1("{0}.##the end of a sentence", capitalized(message))
 }
 
-/// The singular or plural form of a text.
+/// Returns the translated plural form for `count`.
 fn form(text: &'static str, count: u64) -> &'static str {
     let language = current();
     let (forms, index) = match language.find(text) {
@@ -139,7 +139,7 @@ fn form(text: &'static str, count: u64) -> &'static str {
     forms.split('|').nth(index).unwrap_or(forms)
 }
 
-/// Inserts values into a text.
+/// Substitutes `values` for the numbered placeholders in `text`.
 fn filled(text: &str, values: &[&dyn Display]) -> String {
     use fmt::Write as _;
     let mut output = String::with_capacity(text.len() + 16);
@@ -148,7 +148,7 @@ fn filled(text: &str, values: &[&dyn Display]) -> String {
         output.push_str(before);
         let (number, after) = behind.split_once('}').unwrap_or((behind, ""));
         if let Some(value) = number.parse().ok().and_then(|number: usize| values.get(number)) {
-            // Writing to a string does not fail. If a value cannot be formatted, its place stays empty.
+            // Writing to a `String` cannot fail. A value that fails to format leaves its placeholder empty.
             let _ = write!(output, "{value}");
         }
         rest = after;
@@ -157,7 +157,7 @@ fn filled(text: &str, values: &[&dyn Display]) -> String {
     output
 }
 
-/// Removes the note for translators.
+/// Strips the `##` context note.
 fn without_note(text: &str) -> &str {
     text.split_once("##").map_or(text, |(text, _)| text)
 }
@@ -173,7 +173,7 @@ impl Language {
         }
     }
 
-    /// The translation of an English text.
+    /// Looks up the translation of an English string.
     fn find(&'static self, text: &str) -> Option<&'static str> {
         if self.file.is_empty() {
             return None;
@@ -182,14 +182,13 @@ impl Language {
         texts.get(text).map(String::as_str)
     }
 
-    /// The language with this tag.
     fn with_tag(tag: &str) -> Option<&'static Self> {
         LANGUAGES.iter().find(|language| language.tag == tag)
     }
 }
 
 impl Label {
-    /// Translates the text to the language of the request.
+    /// Translates the label into the current request's language.
     pub(crate) fn translate(self) -> &'static str {
         t(self.0)
     }

@@ -1,4 +1,4 @@
-//! The menu of every page, and the tabs of its sections.
+//! The navigation menu and section tabs.
 
 mod search;
 
@@ -7,22 +7,22 @@ use ops::Role;
 pub(crate) use self::search::{is_about, search, search_words};
 use crate::{language::Label, routes};
 
-/// Path and name of a page.
+/// A page's path and label.
 type Page = (&'static str, Label);
 
-/// An entry of the menu, with its pages. Each of them has a tab for the others.
+/// A menu entry, whose pages are shown as tabs.
 struct Section {
     label: Label,
-    /// Path data of an icon of 24 by 24 units.
+    /// SVG path data for a 24×24 icon.
     icon: &'static str,
     pages: &'static [Page],
 }
 
-/// Groups of the menu with their headings. The first one has none.
+/// The menu's groups and their optional headings.
 const GROUPS: [(Option<Label>, &[Section]); 4] = [
     (None, &[OVERVIEW]),
-    (Some(Label("People")), PEOPLE),
-    (Some(Label("Servers")), SERVERS),
+    (Some(Label("Users")), PEOPLE),
+    (Some(Label("Server")), SERVERS),
     (Some(Label("Administration")), ADMINISTRATION),
 ];
 const OVERVIEW: Section = Section {
@@ -43,7 +43,7 @@ const PEOPLE: &[Section] = &[
             ("/groups", Label("Groups")),
             ("/invitations", Label("Invitations")),
             ("/registrations", Label("Registrations")),
-            ("/sources", Label("Sources of accounts")),
+            ("/sources", Label("Authentication backends")),
         ],
     },
     Section {
@@ -51,7 +51,7 @@ const PEOPLE: &[Section] = &[
         icon: "M8 3h8l1 1v16l-1 1H8l-1-1V4zM11 17.5h2",
         pages: &[
             ("/sessions", Label("Sessions")),
-            ("/trace", Label("Where is my message?")),
+            ("/trace", Label("Delivery trace")),
         ],
     },
     Section {
@@ -75,8 +75,8 @@ const PEOPLE: &[Section] = &[
         pages: &[
             ("/abuse", Label("Senders")),
             ("/reports", Label("Reports")),
-            ("/blocklist", Label("Block list")),
-            ("/abuse/strangers", Label("Messages of strangers")),
+            ("/blocklist", Label("Blocklist")),
+            ("/abuse/strangers", Label("Messages from strangers")),
             ("/lockouts", Label("Blocked logins")),
         ],
     },
@@ -86,11 +86,11 @@ const SERVERS: &[Section] = &[
         label: Label("Clustering"),
         icon: "M3.5 4h17v6.5h-17zM3.5 13.5h17V20h-17zM7 7.25h.5M7 16.75h.5",
         pages: &[
-            ("/cluster", Label("Servers")),
+            ("/cluster", Label("Nodes")),
             ("/cluster/outages", Label("Outages")),
             ("/cluster/charts", Label("Charts")),
             ("/database", Label("Database")),
-            ("/jobs", Label("Jobs")),
+            ("/jobs", Label("Scheduled jobs")),
         ],
     },
     Section {
@@ -107,9 +107,9 @@ const SERVERS: &[Section] = &[
         label: Label("Domains"),
         icon: "M12 3a9 9 0 1 0 .01 0M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
         pages: &[
-            ("/hosts", Label("Hosts")),
+            ("/hosts", Label("Virtual hosts")),
             ("/certificates", Label("Certificates")),
-            ("/s2s", Label("Other domains")),
+            ("/s2s", Label("Federation")),
             ("/components", Label("Components")),
         ],
     },
@@ -127,12 +127,12 @@ const SERVERS: &[Section] = &[
 ];
 const ADMINISTRATION: &[Section] = &[
     Section {
-        label: Label("Settings"),
+        label: Label("Properties"),
         icon: "M3 7.5h4M12 7.5h9M9.5 5a2.5 2.5 0 1 0 .01 0M3 16.5h9M17 16.5h4M14.5 14a2.5 2.5 0 1 0 .01 0",
         pages: &[
-            ("/settings", Label("Settings")),
-            ("/history", Label("History of changes")),
-            ("/import", Label("Move from Openfire")),
+            ("/settings", Label("Properties")),
+            ("/history", Label("Change history")),
+            ("/import", Label("Migrate from Openfire")),
         ],
     },
     Section {
@@ -147,29 +147,28 @@ const ADMINISTRATION: &[Section] = &[
     },
 ];
 
-/// A group of the menu.
+/// A menu group, filtered to the items that the user may open.
 pub(crate) struct MenuGroup {
     pub(crate) heading: Option<Label>,
     pub(crate) items: Vec<MenuItem>,
 }
 
-/// An entry of the menu.
 pub(crate) struct MenuItem {
     pub(crate) label: Label,
     pub(crate) icon: &'static str,
-    /// The first of its pages that the user may open.
+    /// The section's first page that the user may open.
     pub(crate) path: &'static str,
     pub(crate) is_here: bool,
 }
 
-/// A page of the section that the user is in.
+/// A link to a page in the current section.
 pub(crate) struct Tab {
     pub(crate) label: Label,
     pub(crate) path: &'static str,
     pub(crate) is_here: bool,
 }
 
-/// The menu and the tabs for this role, on the page with this path. A section with one page has no tabs.
+/// Builds the menu and tabs that `role` sees at `path`. Single-page sections have no tabs.
 pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
     let (allowed, here) = (paths(role), page_of(path));
     let tabs_of = |section: &Section| -> Vec<Tab> {
@@ -194,6 +193,7 @@ pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
         heading,
         items: sections.iter().filter_map(item).collect(),
     };
+
     let groups = GROUPS.into_iter().map(group).filter(|group| !group.items.is_empty());
     let tabs = sections().find(|section| is_here(section)).map(tabs_of);
     (groups.collect(), tabs.filter(|tabs| tabs.len() > 1).unwrap_or_default())
@@ -203,7 +203,7 @@ fn sections() -> impl Iterator<Item = &'static Section> {
     GROUPS.into_iter().flat_map(|(_, sections)| sections)
 }
 
-/// The page of the menu that has this path, or is the nearest one above it.
+/// Returns the menu page at `path`, or its closest ancestor.
 fn page_of(path: &str) -> Option<&'static str> {
     let path = if path.starts_with("/properties/") {
         "/settings"
@@ -218,7 +218,7 @@ fn page_of(path: &str) -> Option<&'static str> {
     pages.filter(is_above).max_by_key(|page| page.len())
 }
 
-/// Paths of all pages that this role may open.
+/// Returns the paths of all pages that `role` may open.
 fn paths(role: &Role) -> Vec<&'static str> {
     let routes = routes::table().into_iter();
     let allowed = routes.filter(|route| route.method == "GET" && route.needs.allows(role));

@@ -1,45 +1,45 @@
-//! The words by which the search box finds pages.
+//! Keyword search over console pages.
 
 use ops::Role;
 
 use super::{Page, paths, sections};
 use crate::language::Label;
 
-/// Pages that only the search box finds.
+/// Searchable pages that are not in the menu.
 const OTHERS: &[Page] = &[
     ("/sessions/announce", Label("Announcement")),
-    ("/chat", Label("Chat page")),
+    ("/chat", Label("Web client")),
     ("/me", Label("Your account")),
 ];
 
-/// Words that people search for, besides the name of the page.
+/// Keywords that match a page in addition to its label.
 const SEARCH_WORDS: &[Page] = &[
-    ("/", Label("health problems warnings##search")),
+    ("/", Label("health problems warnings dashboard status alerts##search")),
     (
         "/accounts",
         Label(
             "add new create delete user list reset change password cannot log in locked import export migrate move \
-             prosody ejabberd search messages history##search",
+             prosody ejabberd search messages history users people jid vcard disable suspend gdpr erasure##search",
         ),
     ),
-    ("/import", Label("import migrate move openfire##search")),
+    ("/import", Label("import migrate move openfire migration##search")),
     (
         "/groups",
         Label("add new create shared roster contact list teams departments##search"),
     ),
     (
         "/invitations",
-        Label("invite add let a colleague in new user registration link##search"),
+        Label("invite add let a colleague in new user registration link onboarding##search"),
     ),
     (
         "/sessions",
-        Label("who is online connected clients kick disconnect a user connections##search"),
+        Label("who is online connected clients kick disconnect a user connections c2s presence resources##search"),
     ),
     (
         "/rooms",
         Label(
-            "add new create conferences channels muc private hidden secret who was in a room yesterday search messages \
-             history ban##search",
+            "add new create conferences channels muc private hidden secret who was in a room yesterday search \
+             messages history ban groupchat occupants affiliations moderation##search",
         ),
     ),
     ("/rooms/services", Label("chat rooms conference subdomain muc##search")),
@@ -53,90 +53,97 @@ const SEARCH_WORDS: &[Page] = &[
     ),
     (
         "/registrations",
-        Label("approve reject waiting sign-up bots deleted reserved names##search"),
+        Label("approve reject waiting sign-up bots deleted reserved names signup pending approval##search"),
     ),
-    ("/files", Label("uploads pictures attachments##search")),
+    ("/files", Label("uploads pictures attachments images media##search")),
     (
         "/trace",
-        Label("trace lost missing messages not delivered did not arrive late push notification phone ring##search"),
+        Label("trace lost missing messages not delivered did not arrive late push notification phone ring where is \
+             my message undelivered troubleshooting##search"),
     ),
     (
         "/abuse",
-        Label("spam spamming us flood who floods senders limits attack##search"),
+        Label("spam spamming us flood who floods senders limits attack flooding rate limiting throttling##search"),
     ),
-    ("/abuse/strangers", Label("spam refuse hold held only contacts##search")),
+    ("/abuse/strangers", Label("spam refuse hold held only contacts of strangers reject quarantine##search")),
     ("/reports", Label("spam abuse##search")),
     (
         "/blocklist",
-        Label("spam block unblock ban a domain an address blacklist rtbl##search"),
+        Label("spam block unblock ban a domain an address blacklist rtbl denylist jid exempt##search"),
     ),
-    ("/statistics", Label("how many active users charts csv months##search")),
+    ("/statistics", Label("how many active users charts csv months usage analytics##search")),
     (
         "/cluster",
         Label(
-            "cluster clustering slow server load memory nodes caches restart stop shut down a server monitoring##search",
+            "cluster clustering slow server load memory nodes caches restart stop shut down a server monitoring \
+             servers high availability failover leader senior raft quorum drain shutdown scaling##search",
         ),
     ),
-    ("/database", Label("state slow##search")),
+    ("/database", Label("state slow queries postgresql mysql mariadb sqlite connection pool schema##search")),
     (
         "/backups",
-        Label("restore deleted account room export go back to yesterday state##search"),
+        Label("restore deleted account room export go back to yesterday state disaster recovery rollback \
+             snapshot##search"),
     ),
     (
         "/cluster/outages",
-        Label("which server died last night crash failed down downtime restart users noticed##search"),
+        Label("which server died last night crash failed down downtime restart users noticed node failure failover \
+             incidents##search"),
     ),
-    ("/cluster/charts", Label("graphs metrics load memory history##search")),
+    ("/cluster/charts", Label("graphs metrics load memory history cpu latency performance##search")),
     (
         "/self-test",
-        Label("check health interception certificate upload relay turn reachable##search"),
+        Label("check health interception certificate upload relay turn reachable diagnostics connectivity##search"),
     ),
     ("/jobs", Label("cron scheduled tasks maintenance cleanup##search")),
-    ("/logs", Label("errors journal debug##search")),
-    ("/hosts", Label("add a domain##search")),
+    ("/logs", Label("errors journal debug logging level##search")),
+    ("/hosts", Label("add a domain domains vhosts multi-tenant published data pubsub##search")),
     (
         "/sources",
-        Label("ldap active directory sql http jwt oauth oidc openid sso single sign-on keycloak##search"),
+        Label("ldap active directory sql http jwt oauth oidc openid sso single sign-on keycloak sources of accounts \
+             external identity provider sync##search"),
     ),
-    ("/certificates", Label("tls https encryption expires renew##search")),
-    ("/s2s", Label("federation s2s server to server##search")),
+    ("/certificates", Label("tls https encryption expires renew ssl acme let’s encrypt letsencrypt certbot wildcard ca csr crl \
+         self-signed##search")),
+    ("/s2s", Label("federation s2s server to server other domains remote servers server-to-server dialback##search")),
     ("/components", Label("gateways bridges transports plugins##search")),
     (
         "/settings",
-        Label("configuration options system properties limits##search"),
+        Label("configuration options system properties limits settings retention reverse proxy nginx quotas rate \
+             limiting smtp email branding logo timeouts stun##search"),
     ),
-    ("/administrators", Label("owner role rights colleague##search")),
-    ("/tokens", Label("rest scripts bots scopes##search")),
+    ("/administrators", Label("owner role rights colleague admins roles permissions rbac access control##search")),
+    ("/tokens", Label("rest scripts bots scopes keys bearer openapi##search")),
     ("/integrations", Label("webhooks events plugins bots late##search")),
     ("/integrations/feeds", Label("events sse##search")),
-    ("/integrations/hooks", Label("plugins interceptor##search")),
+    ("/integrations/hooks", Label("plugins interceptor policy##search")),
     (
         "/integrations/rules",
         Label("packet filter content filter words links censor who may write to whom##search"),
     ),
-    ("/lockouts", Label("cannot log in failed address unblock##search")),
-    ("/audit", Label("who changed a setting an account##search")),
+    ("/lockouts", Label("cannot log in failed address unblock ip lockouts brute force brute-force fail2ban##search")),
+    ("/audit", Label("who changed a setting an account property log trail##search")),
     (
         "/compliance",
-        Label("monitoring record all messages of all users legal hold##search"),
+        Label("monitoring record all messages of all users legal hold retention ediscovery##search"),
     ),
-    ("/history", Label("who changed a setting undo yesterday##search")),
+    ("/history", Label("who changed a setting undo yesterday history of changes property revert rollback##search")),
     (
         "/sessions/announce",
-        Label("send a message to all users everybody broadcast news##search"),
+        Label("send a message to all users everybody broadcast news everyone##search"),
     ),
-    ("/chat", Label("open web client browser write converse##search")),
-    ("/me", Label("my password second factor two-factor 2fa##search")),
+    ("/chat", Label("open web client browser write converse chat page webchat##search")),
+    ("/me", Label("my password second factor two-factor 2fa mfa totp authentication recovery codes##search")),
 ];
 
-/// Words that make a search a sentence, and do not name its subject.
+/// Words that are ignored so that natural-language queries match.
 const FILLERS: Label = Label("how why do i long to from the a an is are which##search");
 
 fn pages() -> impl Iterator<Item = &'static Page> {
     sections().flat_map(|section| section.pages).chain(OTHERS)
 }
 
-/// Words of a search, which is in lower case. Fillers are left out if there are other words.
+/// Splits a lowercase query into terms. Stop words are dropped unless nothing else remains.
 pub(crate) fn search_words(text: &str) -> Vec<&str> {
     let fillers: Vec<&str> = FILLERS.translate().split(' ').collect();
     let words = text
@@ -146,7 +153,7 @@ pub(crate) fn search_words(text: &str) -> Vec<&str> {
     if words.is_empty() { ignored } else { words }
 }
 
-/// Pages for this role that have every word of the text in their name or search words, in any case.
+/// Returns the pages that `role` may open and whose label or keywords contain every query term, ignoring case.
 pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
     let allowed = paths(role);
     let is_found = |(path, label): &&Page| {
@@ -157,11 +164,11 @@ pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
     pages().filter(is_found).copied().collect()
 }
 
-/// Whether a search is about something with these known words.
+/// Returns whether a query matches a space-separated keyword list.
 pub(crate) fn is_about(text: &str, known: &str) -> bool {
     let (text, known) = (text.to_lowercase().replace(['?', '？'], ""), known.to_lowercase());
     let words = search_words(&text);
-    // Chinese has no spaces between its words, so the known ones are looked for in the text.
+    // Chinese does not separate words with spaces, so look for the keywords in the query instead.
     let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
     !words.is_empty() && words.iter().all(|word| known.contains(word)) || known.split(' ').any(is_in_text)
 }
@@ -181,7 +188,7 @@ mod tests {
     fn every_page_of_the_menu_exists_and_has_search_words() {
         let allowed = paths(&Role::Owner);
         for (page, _) in pages() {
-            assert!(allowed.contains(page), "there is no page {page}");
+            assert!(allowed.contains(page), "no route for {page}");
             assert!(SEARCH_WORDS.iter().any(|(path, _)| path == page), "{page}");
         }
     }
@@ -232,6 +239,6 @@ mod tests {
             assert!(found.iter().any(|(path, _)| *path == expected), "{text}: {found:?}");
         }
         let found = search(&Role::ReadOnly, "message to all");
-        assert!(found.is_empty(), "may not send announcements: {found:?}");
+        assert!(found.is_empty(), "read-only role must not find the announcement page: {found:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! `/abuse`: domains and accounts that write to strangers or hit limits, each with a button that stops it.
+//! `/abuse`: domains and accounts that message strangers or hit limits, with actions to block or lock them.
 
 use askama::Template;
 use i18n::Text;

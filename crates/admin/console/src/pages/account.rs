@@ -1,4 +1,4 @@
-//! `/accounts/{address}`: an account, with its lock, password, sessions and groups.
+//! `/accounts/{address}`: an account's status, password, devices, sessions and groups.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -46,13 +46,14 @@ struct Page {
     account: Account,
     nav: AccountNav,
     path: String,
-    /// Last login or logout.
+    /// The most recent login or logout.
     last_activity: Option<Timestamp>,
     role: Option<Role>,
     /// Roles that an owner can grant.
     roles: Vec<Choice>,
     groups: Vec<String>,
     sessions: Vec<Session>,
+    /// Warning shown when some nodes did not report their sessions.
     incomplete: Option<Text>,
     devices: Vec<Device>,
     push: Vec<PushRegistration>,
@@ -69,24 +70,24 @@ struct DeletePage {
     error: Option<String>,
 }
 
-/// Durations of a lock in hours. `None`: until it is unlocked.
+/// Lock durations in hours, by form value. `None` locks the account indefinitely.
 const LOCKS: [(&str, Option<i64>); 4] = [
     ("ever", None),
     ("hour", Some(1)),
     ("day", Some(24)),
     ("week", Some(168)),
 ];
-/// Maximum number of sessions on the page.
+/// Maximum number of sessions listed.
 const SESSIONS: u32 = 50;
-/// Maximum length of the reason for a lock, in bytes.
+/// Lock reasons are truncated to this many bytes.
 const REASON_MAX: usize = 500;
 
-/// Path of an account's page.
+/// Returns the path of an account's page.
 pub(crate) fn path(jid: &str) -> String {
     format!("/accounts/{}", segment(jid))
 }
 
-/// An error, by the place on the page where it is shown.
+/// A form error. The variant determines where on the page it appears.
 enum FormError {
     Password(String),
     Failed(OpsError),
@@ -133,6 +134,7 @@ async fn lock(request: PageRequest) -> Answer {
         until: hours.map(|hours| Timestamp::now() + SignedDuration::from_hours(hours)),
         remove_waiting: request.form.raw("remove_waiting") == "yes",
     };
+
     let locked = request.call(lock).await;
     let Ok(Locked {
         removed: Some(removed), ..
@@ -145,7 +147,8 @@ async fn lock(request: PageRequest) -> Answer {
         )
         .await;
     };
-    let mut sentences = vec![t1("{0} is stopped.", jid(&request))];
+
+    let mut sentences = vec![t1("{0} was locked.", jid(&request))];
     let counts = [
         removed.messages,
         removed.held_messages,
@@ -179,7 +182,8 @@ async fn revoke_device(request: PageRequest) -> Answer {
     };
     let notice = match revoked {
         Ok(true) => {
-            Label("The device was logged out, but it still has the password. Set a new password to keep it out.")
+            Label("The device was logged out, but it still has the password. Change the password to prevent it from \
+                 logging in again.")
         }
         _ => Label("The device was logged out."),
     };
@@ -190,7 +194,7 @@ async fn ask_to_delete(request: PageRequest) -> Answer {
     show_delete(&request, None, StatusCode::OK).await
 }
 
-/// Deletes the account, if its address was typed to confirm.
+/// Deletes the account, provided the user typed its JID as confirmation.
 async fn delete(request: PageRequest) -> Answer {
     let jid = jid(&request);
     if request.form.get("confirm") != jid {
@@ -239,6 +243,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         request.call(ListDomains),
     );
     let (groups, DeviceList { devices, push }, role, hosts) = facts?;
+
     let (mut password_error, mut error, mut status) = (None, None, StatusCode::OK);
     match wrong {
         None => {}
@@ -251,7 +256,8 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
             error = Some(translate_message(&failed));
         }
     }
-    // The text filter also matches resources that contain this address. These sessions are removed below.
+
+    // The substring filter also matches other accounts' resources that contain this JID, so check the prefix afterward.
     let filter = SessionFilter {
         text: format!("{}/", account.jid),
         limit: SESSIONS,
@@ -266,6 +272,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
     found
         .sessions
         .retain(|session| session.info.jid.starts_with(&filter.text));
+
     let page = Page {
         frame: request.frame(&account.jid).await,
         nav: AccountNav::of(&account, ""),
@@ -286,23 +293,24 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
 }
 
 impl Page {
-    /// The name of the device that has a registration, or else its resource.
+    /// Returns the name of the device behind a push registration, falling back to its resource.
     fn device_title<'a>(&'a self, app: &'a PushRegistration) -> &'a str {
         let device = self.devices.iter().find(|device| device.resource == app.resource);
         device.map_or(&app.resource, Device::title)
     }
 }
 
-/// What the error of a push notification means, and what helps. The error is a stanza error condition, or a sentence.
+/// Returns troubleshooting advice for a push error, which is either a stanza error condition or free text.
 fn push_advice(error: &str) -> &'static str {
     match error {
         "remote-server-not-found" | "remote-server-timeout" => {
-            t("This server cannot reach the app’s push service. Test its domain under Domains → Other domains.")
+            t("This server cannot reach the app’s push service. Test its domain under Domains → Federation.")
         }
         "item-not-found" | "forbidden" | "not-allowed" | "not-authorized" | "not-acceptable" | "bad-request" => t(
-            "The push service no longer accepts this device. Ask the user to open the app, so that it registers again.",
+            "The push service no longer accepts this device. Ask the user to open the app so that it registers \
+             again.",
         ),
-        _ => t("The push service has a problem. The server tries again with the next message."),
+        _ => t("The push service has a problem. The server will retry with the next message."),
     }
 }
 

@@ -1,5 +1,7 @@
-//! `/accounts/bulk`: one action for many accounts. The first page asks, and fixes the addresses: an account that matches
-//! the filter later is not changed.
+//! `/accounts/bulk`: applies one action to many accounts.
+//!
+//! The confirmation page freezes the list of JIDs, so an account that starts matching the filter afterward is not
+//! affected.
 
 use askama::Template;
 use axum::http::StatusCode;
@@ -27,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The actions with their labels. The first one is harmless, because it is the default.
+/// The bulk actions and their labels. The first is preselected, so it must be harmless.
 pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
     (BulkAction::AddToGroup, Label("Add to a group")),
     (BulkAction::RemoveFromGroup, Label("Remove from a group")),
@@ -36,20 +38,21 @@ pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
     (BulkAction::Unlock, Label("Unlock")),
     (BulkAction::Delete, Label("Delete")),
 ];
-/// Number of accounts that the question names.
+/// Maximum number of accounts listed on the confirmation page.
 const NAMED_MAX: usize = 10;
-/// Maximum size of the encoded addresses in a form. The rest is for its other fields.
+/// Maximum size of the encoded JID list, which leaves room for the form's other fields.
 const ADDRESSES_BYTES_MAX: usize = FORM_BYTES_MAX - 16 * 1024;
 
 #[derive(Template)]
 #[template(path = "account_bulk.html")]
 struct Page {
     frame: Frame,
-    /// The list from which the user has come.
+    /// The account list filters to return to.
     params: ListQuery,
     label: Label,
-    /// The request. After a result, it has the accounts that remain.
+    /// The pending change. After a partial run, it holds only the remaining accounts.
     change: ChangeAccounts,
+    /// The first few accounts, shown as a preview.
     named: Vec<Account>,
     groups: Vec<String>,
     result: Option<ChangedAccounts>,
@@ -62,7 +65,7 @@ async fn ask(request: PageRequest) -> Answer {
         false => request.form.all("jid").into_iter().map(str::to_owned).collect(),
     };
     if accounts.is_empty() {
-        let error = OpsError::Field(text!("no account is selected; tick some in the list"));
+        let error = OpsError::Field(text!("no accounts selected; select at least one from the list"));
         return show(&request, read_change(&request, accounts)?, Some(Err(error))).await;
     }
     show(&request, read_change(&request, accounts)?, None).await
@@ -76,6 +79,7 @@ async fn run(request: PageRequest) -> Answer {
         let error = OpsError::Field(text!("type {count} to confirm"));
         return show(&request, change, Some(Err(error))).await;
     }
+
     match request.call(change.clone()).await {
         Ok(result) if result.skipped.is_empty() && result.remaining.is_empty() => {
             let notice = outcome(change.action, result.changed as u64);
@@ -89,7 +93,7 @@ async fn run(request: PageRequest) -> Answer {
     }
 }
 
-/// What was done to this number of accounts.
+/// Returns the success message for applying `action` to `count` accounts.
 fn outcome(action: BulkAction, count: u64) -> String {
     match action {
         BulkAction::AddToGroup => n(
@@ -110,7 +114,7 @@ fn outcome(action: BulkAction, count: u64) -> String {
     }
 }
 
-/// The addresses on all pages of the list, if a form can hold them.
+/// Collects the JIDs of all accounts that match the filter. Fails if there are too many to fit in a form.
 async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Refusal> {
     let (params, mut addresses, mut next) = (ListQuery::of(&request.form), Vec::new(), Some(String::new()));
     while let Some(after) = next {
@@ -118,7 +122,7 @@ async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Refusal> {
         addresses.extend(found.accounts.into_iter().map(|account| account.jid));
         let bytes = address("", &[("accounts", &addresses.join(" "))]).len();
         if found.is_cut || found.total.max(addresses.len()) > BULK_ACCOUNTS_MAX || bytes > ADDRESSES_BYTES_MAX {
-            let why = t("These are too many accounts for the console. Narrow the list, or run hearth account bulk.");
+            let why = t("Too many accounts for the console. Narrow the filter, or run hearth account bulk.");
             return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, why));
         }
         next = found.next;
@@ -155,6 +159,7 @@ async fn show(
         .find(|(action, _)| *action == change.action)
         .unwrap_or(ACTIONS[0]);
     let host = Some(request.form.get("host")).filter(|host| !host.is_empty());
+
     let page = Page {
         frame: request.frame(label.translate()).await,
         params: ListQuery::of(&request.form),

@@ -1,4 +1,4 @@
-//! Navigation between the pages of one account.
+//! Tab navigation for an account's subpages.
 
 use ops::{
     OpsError,
@@ -8,17 +8,17 @@ use ops::{
 use super::account::path;
 use crate::{language::Label, page_request::PageRequest};
 
-/// Data for the navigation.
+/// Template data for `account_nav.html`.
 pub(crate) struct AccountNav {
     /// Bare JID.
     pub(crate) jid: String,
     /// Path of the account's main page.
     pub(crate) path: String,
-    /// Suffix of the current page's path.
+    /// Path suffix of the current subpage.
     pub(crate) here: &'static str,
 }
 
-/// Pages of an account: suffix of the path, and label.
+/// Each subpage's path suffix and label.
 const PAGES: [(&str, Label); 8] = [
     ("", Label("Account")),
     ("/contacts", Label("Contacts")),
@@ -27,11 +27,10 @@ const PAGES: [(&str, Label); 8] = [
     ("/held", Label("Held messages")),
     ("/archive", Label("Archive")),
     ("/vcard", Label("vCard")),
-    ("/published", Label("Published data")),
+    ("/published", Label("PubSub")),
 ];
 
 impl AccountNav {
-    /// Navigation for this account.
     pub(crate) fn of(account: &Account, here: &'static str) -> Self {
         Self {
             path: path(&account.jid),
@@ -40,23 +39,22 @@ impl AccountNav {
         }
     }
 
-    /// Finds the account in the request's path.
+    /// Looks up the account named in the request path.
     pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
         let jid = request.param("address").to_owned();
         Ok(Self::of(&request.call(ShowAccount { jid }).await?, here))
     }
 
-    /// The account's host.
     pub(crate) fn host(&self) -> &str {
         self.jid.rsplit('@').next().unwrap_or_default()
     }
 
-    /// Path of the current page.
+    /// Returns the path of the current subpage.
     pub(crate) fn url(&self) -> String {
         format!("{}{}", self.path, self.here)
     }
 
-    /// Links to all pages: path, label, and whether it is the current page.
+    /// Returns `(path, label, is_current)` for each subpage.
     pub(crate) fn links(&self) -> Vec<(String, Label, bool)> {
         let link = |(end, name): (&'static str, Label)| (format!("{}{end}", self.path), name, end == self.here);
         PAGES.into_iter().map(link).collect()

@@ -1,4 +1,4 @@
-//! `/accounts/new`: the form for a new account.
+//! `/accounts/new`: creates an account.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -34,19 +34,18 @@ struct NewPage {
     full_name: String,
     email: String,
     name_error: Option<String>,
-    /// Whether to show the checkbox that allows a look-alike name.
+    /// Whether to show the checkbox that allows a lookalike username.
     looks_like_another: bool,
+    /// Whether that checkbox is checked.
     is_allowed: bool,
     password_error: Option<String>,
     error: Option<String>,
 }
 
-/// The form for a new account.
 async fn new(request: PageRequest) -> Answer {
     show_new(&request, FormErrors::default()).await
 }
 
-/// Creates the account.
 async fn add(request: PageRequest) -> Answer {
     let form = &request.form;
     let jid = format!("{}@{}", form.get("name"), form.get("host"));
@@ -67,17 +66,18 @@ async fn add(request: PageRequest) -> Answer {
         allow_lookalike,
         is_administrator: false,
     };
+
     match request.call(account).await {
         Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.").translate()).await,
         Err(error) => {
-            // If the name is wrong, the password was not checked yet.
+            // An invalid username skips password validation, so run it separately to show both errors together.
             let errors = [Some(error), check(password).await?.password].into_iter().flatten();
             show_new(&request, FormErrors::of(errors)).await
         }
     }
 }
 
-/// Reasons why the account was not created, by the place on the page where they are shown.
+/// Errors from creating an account, by form field.
 #[derive(Default)]
 struct FormErrors {
     name: Option<OpsError>,

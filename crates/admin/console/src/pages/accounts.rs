@@ -1,4 +1,4 @@
-//! `/accounts`: the list of accounts, with its filters.
+//! `/accounts`: the searchable account list.
 
 use askama::Template;
 use ops::{
@@ -33,31 +33,31 @@ struct Page {
     groups: Vec<String>,
     sources: Vec<String>,
     params: ListQuery,
-    /// Links to the views: address, label, and whether it is the present one.
+    /// `(URL, label, is_current)` for each view.
     views: Vec<(String, Label, bool)>,
     columns: Vec<Column>,
     list: FoundAccounts,
-    /// Whether an account waits for approval.
+    /// Whether any account is awaiting approval.
     has_waiting: bool,
     paging: Paging,
 }
 
-/// The filters and the order of the list. They are in the query string, or in a form for many accounts.
+/// The list's filters and sort order, read from the query string or from a bulk action form.
 pub(super) struct ListQuery(Vec<(&'static str, String)>);
 
-/// A column heading that sorts a list.
+/// A sortable column header.
 pub(super) struct Column {
     pub(super) label: Label,
+    /// The URL that sorts by this column, or reverses the order if it already does.
     pub(super) address: String,
     /// Value of `aria-sort`.
     pub(super) sort: &'static str,
 }
 
-/// Accounts per page.
 const PAGE: u32 = 50;
-/// Days without a session after which an account counts as inactive, unless the user chooses others.
+/// Default number of days without a session after which an account counts as inactive.
 const INACTIVE_DAYS: u32 = 90;
-/// Names of the fields of [`ListQuery`].
+/// The parameters that [`ListQuery`] preserves.
 const FIELDS: [&str; 10] = [
     "text",
     "host",
@@ -75,7 +75,7 @@ const ORDERS: [(&str, AccountOrder, Label); 3] = [
     ("login", AccountOrder::LastLogin, Label("Last login")),
     ("made", AccountOrder::Created, Label("Created")),
 ];
-/// Views of the list: the value of the field `only`, the label, and the words by which the search box finds it.
+/// Predefined views: the `only` parameter's value, the label, and search keywords.
 const VIEWS: [(&str, Label, Label); 4] = [
     (
         "online",
@@ -99,7 +99,7 @@ const VIEWS: [(&str, Label, Label); 4] = [
     ),
 ];
 
-/// The views that have every word of a search: address and label.
+/// Returns the URL and label of each view that matches a search query.
 pub(super) fn views_found(text: &str) -> Vec<(String, Label)> {
     let found = VIEWS
         .into_iter()
@@ -115,13 +115,14 @@ async fn page(request: PageRequest) -> Answer {
     let search = params.search(request.page("after", PAGE));
     let host = search.host.clone();
     let list = request.call(search).await?;
+
     let waiting = ListRegistrations {
         waiting: true,
         page: ops::Page::first(1),
         ..ListRegistrations::default()
     };
     let waiting = request.call(waiting).await;
-    // Not every role may see the sources.
+    // Ignore errors, because not every role may list authentication backends.
     let sources = request.call(ListSources { host: host.clone() }).await;
     let mut sources: Vec<String> = sources
         .into_iter()
@@ -130,6 +131,7 @@ async fn page(request: PageRequest) -> Answer {
         .collect();
     sources.sort();
     sources.dedup();
+
     let views = [("", Label("All##accounts"))]
         .into_iter()
         .chain(VIEWS.map(|(only, label, _)| (only, label)));
@@ -143,6 +145,7 @@ async fn page(request: PageRequest) -> Answer {
     let paging = request.paging("after", PAGE, list.next.as_deref(), |after| {
         address(&params.url(&[("size", "")]), &[("after", after)])
     });
+
     Ok(rendered(&Page {
         frame: request.frame(t("Accounts")).await,
         has_waiting: waiting.is_ok_and(|found| !found.registrations.is_empty()),
@@ -171,13 +174,13 @@ impl ListQuery {
         found.map_or("", |(_, value)| value)
     }
 
-    /// The fields that have a value.
+    /// Returns the non-empty parameters.
     pub(super) fn fields(&self) -> Vec<(&str, &str)> {
         let fields = self.0.iter().map(|(name, value)| (*name, value.as_str()));
         fields.filter(|(_, value)| !value.is_empty()).collect()
     }
 
-    /// The request for a page of the list.
+    /// Builds the operation that fetches one page of results.
     pub(super) fn search(&self, page: ops::Page) -> FindAccounts {
         FindAccounts {
             text: self.get("text").to_owned(),
@@ -190,7 +193,7 @@ impl ListQuery {
         }
     }
 
-    /// Address of the list with other values in some fields.
+    /// Returns the list's URL with the `changed` parameters overridden.
     pub(super) fn url(&self, changed: &[(&str, &str)]) -> String {
         let mut fields = self.fields();
         fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
@@ -222,7 +225,7 @@ impl ListQuery {
     }
 
     fn days(&self) -> u32 {
-        // The error for 0 says which numbers are allowed.
+        // Map unparsable input to 0, which the operation rejects with a message that states the valid range.
         self.value("days")
             .map_or(INACTIVE_DAYS, |days| days.parse().unwrap_or(0))
     }
@@ -243,7 +246,7 @@ impl ListQuery {
     }
 }
 
-/// Value of `aria-sort` for a column: whether the list is sorted by it, and in which direction.
+/// Returns a column header's `aria-sort` value.
 pub(super) fn aria_sort(is_this: bool, is_descending: bool) -> &'static str {
     match (is_this, is_descending) {
         (false, _) => "none",

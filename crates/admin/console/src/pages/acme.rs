@@ -1,4 +1,4 @@
-//! `/certificates/acme`: automatic certificates: settings, and the state of each host.
+//! `/certificates/acme`: ACME settings and each host's order status.
 
 use askama::Template;
 use certificates::{
@@ -33,7 +33,7 @@ struct Page {
     status: AcmeOverview,
     rows: Vec<Row>,
     fields: Vec<Field>,
-    /// The authority's terms, if they still need consent.
+    /// URL of the CA's terms of service, if they have yet to be accepted.
     terms: Option<String>,
     terms_error: Option<String>,
     error: Option<String>,
@@ -63,7 +63,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Turns automatic certificates on. Without consent to the authority's terms, the page shows them.
+/// Enables ACME, or shows the CA's terms of service if they must be accepted first.
 async fn turn_on(request: PageRequest) -> Answer {
     let form = &request.form;
     let hosts = form.raw("hosts").split([',', ' ', '\r', '\n', '\t']);
@@ -120,13 +120,14 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     };
     let mut fields = fields(request, &status, field_error);
     let terms_error = field_error("agreed");
+
     let mut terms = None;
     if terms_error.is_some() {
         let secret = fields.iter_mut().find(|field| field.kind == "password");
-        if let Some(secret) = secret.filter(|_| !request.form.raw("eab_secret").is_empty()) {
-            secret.error = Some(t("enter it again: secrets are never shown").to_owned());
+        if let Some(secret) = secret && !request.form.raw("eab_secret").is_empty() {
+            secret.error = Some(t("re-enter this value; secrets are never sent back to the browser").to_owned());
         }
-        // The terms are read again, because the authority may have changed them.
+        // Refetch the terms in case the CA has changed them.
         let found = request
             .call(AskAuthority {
                 directory: request.form.get("directory"),
@@ -134,15 +135,16 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             .await;
         terms = found.ok().map(|found| found.terms);
     }
+
     let is_shown_at_field = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
     let page = Page {
         frame: request.frame(t("Automatic certificates (ACME)")).await,
         rows: rows(&status),
         fields,
-        // No error before the terms were shown for the first time.
-        terms_error: terms_error.filter(|_| request.form.sent("terms").is_some()),
+        // Do not report missing consent until the user has seen the terms.
+        terms_error: if request.form.sent("terms").is_some() { terms_error } else { None },
         terms,
-        error: wrong.as_ref().filter(|_| !is_shown_at_field).map(translate_message),
+        error: if is_shown_at_field { None } else { wrong.as_ref().map(translate_message) },
         status,
         production: LETS_ENCRYPT,
         staging: LETS_ENCRYPT_STAGING,
@@ -183,15 +185,15 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
     vec![
         field(
             "directory",
-            Label("Directory URL of the certificate authority"),
-            Label("You can find it in the certificate authority’s documentation."),
+            Label("ACME directory URL"),
+            Label("See your CA’s documentation."),
             "url",
             &status.directory_url,
         ),
         field(
             "contact",
             Label("Contact"),
-            Label("Optional. The certificate authority reports problems to this email address."),
+            Label("Optional. The CA reports problems to this email address."),
             "email",
             &status.contact,
         ),
@@ -205,7 +207,7 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
         field(
             "eab_key_id",
             Label("Key ID for external account binding (EAB)"),
-            Label("Only needed if your certificate authority gave you a key ID."),
+            Label("Only required if your CA gave you a key ID."),
             "text",
             &status.eab_key_id,
         ),
@@ -213,8 +215,8 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
             "eab_secret",
             Label("Key for external account binding (EAB)"),
             Label(
-                "In base64, as provided by the certificate authority. Leave empty to keep the current key. The \
-                 key is stored encrypted and never shown.",
+                "In base64, as provided by the CA. Leave empty to keep the current key. The key is stored \
+                 encrypted and never shown.",
             ),
             "password",
             "",
@@ -222,7 +224,8 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
     ]
 }
 
-/// Whether this is a web address. The terms come from the authority and could be any URL.
+/// Returns whether a URL is HTTP(S) and therefore safe to link to. The CA supplies the terms URL, so it could use any
+/// scheme.
 fn is_web(address: &str) -> bool {
     address.starts_with("https://") || address.starts_with("http://")
 }

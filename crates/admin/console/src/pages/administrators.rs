@@ -1,4 +1,4 @@
-//! `/administrators`: accounts that may manage the server, and their roles.
+//! `/administrators`: lists administrators, and grants and revokes their roles.
 
 use askama::Template;
 use axum::{
@@ -44,12 +44,11 @@ struct Page {
     rows: Vec<Administrator>,
     roles: Vec<Choice>,
     address: String,
-    /// Error about the address.
     address_error: Option<String>,
     error: Option<String>,
 }
 
-/// Asks what happens to the things that an administrator has set up.
+/// Asks whether to transfer or revoke the grants of an administrator who is being removed.
 #[derive(Template)]
 #[template(path = "administrator_removal.html")]
 struct RemovalPage {
@@ -69,7 +68,7 @@ async fn grant(request: PageRequest) -> Answer {
     let Some(role) = roles::read(&request.form) else {
         return Err(Refusal::new(
             StatusCode::BAD_REQUEST,
-            t("There is no such role. Nothing was done."),
+            t("Unknown role. No changes were made."),
         ));
     };
     let (role, host) = RoleName::of(&role);
@@ -92,7 +91,7 @@ async fn revoke(request: PageRequest) -> Answer {
         transfer_to: request.form.sent("transfer-to").map(str::to_owned),
         end: request.form.is_set("end"),
     };
-    // If the list cannot be read, the operation reports why.
+    // If listing the grants fails, fall through and let `RevokeRole` report the error.
     if removal.transfer_to.is_none()
         && !removal.end
         && let Ok(list) = request
@@ -126,7 +125,7 @@ async fn ask_about_grants(request: &PageRequest, address: String, grants: Vec<Gr
     }))
 }
 
-/// Removes an administrator's second factor, for example after the loss of a phone.
+/// Removes an administrator's second factor, for example after they lose their phone.
 async fn remove_second_factor(request: PageRequest) -> Answer {
     let address = request.form.get("address");
     match request.call(RemoveSecondFactor { jid: address.clone() }).await {
@@ -135,7 +134,7 @@ async fn remove_second_factor(request: PageRequest) -> Answer {
     }
 }
 
-/// Answers after a change. Forms on the page of an account lead back to it.
+/// Redirects to the page that the form came from: the account's page or the administrator list.
 fn done(request: &PageRequest, notice: Label) -> Response {
     let place = if request.form.is_set("from-account") {
         path(&request.form.get("address"))
@@ -156,6 +155,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         }
         wrong => error = wrong.map(|wrong| translate_message(&wrong)),
     }
+
     let page = Page {
         frame: request.frame(t("Administrators")).await,
         rows,

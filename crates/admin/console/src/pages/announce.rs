@@ -1,4 +1,4 @@
-//! `/sessions/announce`: a message to all or selected users who are online.
+//! `/sessions/announce`: broadcasts a message to all or selected online users.
 
 use askama::Template;
 use axum::{
@@ -38,12 +38,12 @@ struct Page {
     body: String,
     is_normal: bool,
     chars_max: usize,
-    /// Result of the announcement.
+    /// The outcome of the announcement that was just sent.
     reached: Option<Reached>,
     error: Option<String>,
 }
 
-/// A possible audience.
+/// An option in the recipient selector.
 struct Choice {
     value: String,
     label: String,
@@ -52,9 +52,9 @@ struct Choice {
 
 struct Reached {
     sessions: u64,
-    /// Number of servers that did not answer.
+    /// Number of nodes that did not respond.
     silent: u64,
-    /// Their names.
+    /// Comma-separated names of those nodes.
     unreachable: String,
 }
 
@@ -62,10 +62,9 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Sends the announcement.
 async fn announce(request: PageRequest) -> Answer {
     let Some(audience) = audience(&request) else {
-        let why = t("choose the recipients").to_owned();
+        let why = t("select the recipients").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     };
     let announcement = Announce {
@@ -74,6 +73,7 @@ async fn announce(request: PageRequest) -> Answer {
         text: request.form.raw("body").trim().to_owned(),
         ..audience
     };
+
     match request.call(announcement).await {
         Ok(reached) => {
             let (sessions, silent) = (reached.sessions.to_string(), reached.silent.len().to_string());
@@ -89,7 +89,7 @@ async fn announce(request: PageRequest) -> Answer {
     }
 }
 
-/// An announcement without text, for the chosen audience.
+/// Parses the selected recipients into an otherwise empty `Announce`. Returns `None` if the selection is invalid.
 fn audience(request: &PageRequest) -> Option<Announce> {
     let (to, mut announce) = (request.form.raw("to"), Announce::default());
     match to.split_once(' ').unwrap_or((to, "")) {
@@ -118,6 +118,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         .split(',')
         .filter_map(|id| Some(super::sessions::name(&nodes, id.parse().ok()?)))
         .collect();
+
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(t("Announcement")).await,
@@ -145,11 +146,11 @@ fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choic
         label,
     };
     let is_owner = *request.actor().role() == Role::Owner;
-    let everybody = is_owner.then(|| choice("everybody".to_owned(), t("everybody").to_owned()));
+    let everybody = is_owner.then(|| choice("everybody".to_owned(), t("all users").to_owned()));
     let hosts = hosts.iter();
-    let hosts = hosts.map(|host| choice(format!("host {host}"), t1("everybody at {0}", host)));
+    let hosts = hosts.map(|host| choice(format!("host {host}"), t1("all users on {0}", host)));
     let nodes = nodes.iter().filter(|node| node.voter.is_some());
-    let nodes = nodes.map(|node| choice(format!("server {}", node.id), t1("everybody on server {0}", &node.name)));
+    let nodes = nodes.map(|node| choice(format!("server {}", node.id), t1("all users on node {0}", &node.name)));
     let some = choice("accounts".to_owned(), t("selected accounts").to_owned());
     everybody.into_iter().chain(hosts).chain(nodes).chain([some]).collect()
 }

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/archive`: the archived messages of an account, and how long they are kept.
+//! `/accounts/{address}/archive`: an account's message archive (MAM) and its retention limits.
 
 use askama::Template;
 use i18n::text;
@@ -34,7 +34,7 @@ struct Page {
     frame: Frame,
     nav: AccountNav,
     archive: Archive,
-    /// Contents of the search form.
+    /// This and the next three fields repopulate the search form.
     with: String,
     text: String,
     since: String,
@@ -44,7 +44,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// Contents of the form for the limits of archives. Empty: the default.
+/// Values for the archive limits form. An empty value means that the default applies.
 pub(super) struct LimitFields {
     pub(super) days: String,
     pub(super) messages: String,
@@ -60,7 +60,7 @@ impl LimitFields {
     }
 }
 
-/// Reads the form for the limits of archives.
+/// Parses the archive limits form.
 pub(super) fn read_limits(request: &PageRequest) -> Result<ArchiveLimits, OpsError> {
     let limit = |name: &str| match request.form.get(name).as_str() {
         "" => Ok(None),
@@ -75,7 +75,7 @@ pub(super) fn read_limits(request: &PageRequest) -> Result<ArchiveLimits, OpsErr
     })
 }
 
-/// Reads the form of a search.
+/// Parses the message search form. Both dates are inclusive.
 pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsError> {
     let day = |name: &str, days_later| match request.form.get(name).as_str() {
         "" => Ok(None),
@@ -99,7 +99,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Shows messages. The audit log records who searched.
+/// Searches the archive. The search is recorded in the audit log.
 async fn search(request: PageRequest) -> Answer {
     let search = match read_search(&request) {
         Ok(search) => search,
@@ -131,10 +131,10 @@ async fn limit(request: PageRequest) -> Answer {
     after(&request, saved, Label("The limits were saved.")).await
 }
 
-/// Deletes the archive, if the box was ticked.
+/// Deletes the archive, provided the confirmation box is checked.
 async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
+        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
     let deleted = request

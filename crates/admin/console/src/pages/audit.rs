@@ -1,4 +1,4 @@
-//! `/audit`: the log of all administrative actions, from every interface.
+//! `/audit`: the audit log, which covers administrative actions from every interface.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -37,10 +37,9 @@ struct Page {
     json: String,
 }
 
-/// Entries per page.
 const PAGE: u32 = 50;
 
-/// Parses the search fields. The error is set if a date is invalid.
+/// Parses the search filters. Also returns an error message if a date is invalid.
 pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str>) {
     let day = |name: &str, later: i64| match query.get(name) {
         text if text.is_empty() => Ok(None),
@@ -71,6 +70,7 @@ async fn page(request: PageRequest) -> Answer {
             .await
             .map(|page| (page.entries, page.next))?,
     };
+
     let names = ["actor", "act", "target", "text", "host", "since", "until"];
     let fields = names.map(|name| (name, request.query.get(name)));
     let url = |path: &str, name: &str, value: &str| {
@@ -78,6 +78,7 @@ async fn page(request: PageRequest) -> Answer {
         let kept: Vec<_> = kept.chain([(name, value)]).collect();
         address(path, &kept)
     };
+
     let page = Page {
         frame: request.frame(t("Audit")).await,
         paging: request.paging("before", PAGE, next, |before| url("/audit", "before", before)),

@@ -1,4 +1,4 @@
-//! `/backups`: the last good backup and all others, with live updates; `/backups/restore`: one account or room.
+//! `/backups`: live backup status and history. `/backups/restore`: restores a single account or room.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// The part of the page that changes by itself.
+/// The live-updated part of the page.
 #[derive(Template)]
 #[template(path = "backup_list.html")]
 struct List {
@@ -62,16 +62,16 @@ struct List {
 #[template(path = "backup_restore.html")]
 struct RestorePage {
     frame: Frame,
-    /// Backups that have a file.
+    /// The backups that can be restored from.
     backups: Vec<Backup>,
     backup: String,
     address: String,
-    /// Set when the page asks for the confirmation.
+    /// Present on the confirmation step.
     plan: Option<RestorePlan>,
     error: Option<String>,
 }
 
-/// One browser's list as last sent.
+/// Live update state for one browser.
 #[derive(Default)]
 struct Live {
     is_busy: bool,
@@ -79,7 +79,7 @@ struct Live {
 }
 
 const PATH: &str = "/backups";
-/// Interval between two updates while a server works on a backup, and otherwise.
+/// Polling interval while a backup, check or restore is running.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -110,7 +110,7 @@ async fn download(request: PageRequest) -> Answer {
     }
 }
 
-/// Sends a new backup that the server does not keep.
+/// Streams a fresh backup to the browser without storing it.
 async fn download_new(request: PageRequest) -> Answer {
     let files = Some(request.form.is_set("files"));
     let content = request.call(CreateBackup { files }).await?;
@@ -137,7 +137,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-/// Asks for the address, and with one for the confirmation.
+/// Prompts for a JID or, once one is given, shows the restore plan for confirmation.
 async fn restore_page(request: PageRequest) -> Answer {
     let (query, address) = (&request.query, request.query.get("address"));
     if address.is_empty() {
@@ -174,7 +174,7 @@ async fn show_restore(request: &PageRequest, fields: &Fields, plan: Result<Optio
     backups.retain(|backup| matches!(backup.state, BackupState::Good | BackupState::Unchecked));
     let (plan, wrong) = plan.map_or_else(|error| (None, Some(error)), |plan| (plan, None));
     let page = RestorePage {
-        frame: request.frame(t("Restore an account or a room")).await,
+        frame: request.frame(t("Restore an account or room")).await,
         backups,
         backup: chosen(fields).or(last.good.map(|good| good.name)).unwrap_or_default(),
         address: fields.get("address"),
@@ -195,7 +195,7 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        // The banner tells of a database that does not answer.
+        // Skip the update on error; the banner already reports database outages.
         if let Ok(list) = List::read(request).await {
             self.is_busy = list.is_busy();
             updates.put("backups", &list, &mut self.sent);
@@ -218,20 +218,20 @@ impl List {
         self.kept.backups.iter().any(|backup| backup.is_busy) || self.restores.iter().any(Restore::is_running)
     }
 
-    /// The answer to "Is the last backup good?", with its severity.
+    /// Returns the severity and headline that summarize backup health.
     fn verdict(&self) -> (&'static str, &'static str) {
         let last = &self.kept.last;
         match (&last.failed, &last.good) {
-            (Some(failed), _) if failed.state == BackupState::Damaged => ("bad", t("The last backup cannot be used")),
+            (Some(failed), _) if failed.state == BackupState::Damaged => ("bad", t("The last backup is unusable")),
             (Some(_), _) => ("bad", t("The last backup failed")),
-            (None, None) if last.is_running => ("warn", t("The first backup is being made")),
-            (None, None) => ("warn", t("There is no good backup yet")),
+            (None, None) if last.is_running => ("warn", t("The first backup is in progress")),
+            (None, None) => ("warn", t("No successful backup yet")),
             (None, Some(_)) if last.is_overdue => ("bad", t("The next backup is overdue")),
-            (None, Some(_)) => ("good", t("The last backup is good")),
+            (None, Some(_)) => ("good", t("The last backup succeeded")),
         }
     }
 
-    /// Time of the next automatic backup, unless that has passed.
+    /// Returns the time of the next scheduled backup, if it is still in the future.
     fn upcoming(&self) -> Option<Timestamp> {
         self.kept.last.next_at.filter(|next| *next > self.now)
     }

@@ -1,4 +1,4 @@
-//! `/banner/events`: live updates of the banner, for pages without other updates.
+//! `/banner/events`: live banner updates for pages that have no event stream of their own.
 
 use ops::Needs;
 
@@ -12,7 +12,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/banner/events", Needs::Login, events)]
 }
 
-/// A source without changes.
+/// An update source that never changes.
 struct Still;
 
 async fn events(request: PageRequest) -> Answer {

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/blocked`: the block list of an account (XEP-0191).
+//! `/accounts/{address}/blocked`: an account's blocklist (XEP-0191).
 
 use askama::Template;
 use ops::{
@@ -33,11 +33,11 @@ struct Page {
     blocked: Vec<String>,
     text: String,
     paging: Paging,
+    /// The submitted JID, redisplayed after an error.
     typed: String,
     error: Option<String>,
 }
 
-/// Addresses per page.
 const PAGE: u32 = 100;
 const SUBPAGE: &str = "/blocked";
 
@@ -53,11 +53,11 @@ async fn block(request: PageRequest) -> Answer {
             address: jid.clone(),
         })
         .await;
-    after(&request, blocked, Label("The address is blocked.")).await
+    after(&request, blocked, Label("The JID was blocked.")).await
 }
 
 async fn unblock(request: PageRequest) -> Answer {
-    // The address is from the list, which may have addresses that nobody could enter today.
+    // Use the raw value: the stored list may contain JIDs that would no longer pass validation.
     let jid = request.form.raw("jid");
     let unblocked = request
         .call(UnblockForAccount {
@@ -65,7 +65,7 @@ async fn unblock(request: PageRequest) -> Answer {
             address: jid.to_owned(),
         })
         .await;
-    after(&request, unblocked, Label("The address is no longer blocked.")).await
+    after(&request, unblocked, Label("The JID was unblocked.")).await
 }
 
 async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {

@@ -1,4 +1,4 @@
-//! `/blocklist`: the block list of the server, and the shared lists that it follows.
+//! `/blocklist`: the server-wide blocklist and subscriptions to shared blocklists.
 
 use askama::Template;
 use ops::{
@@ -39,15 +39,15 @@ struct Page {
     entries: Vec<BlocklistEntry>,
     paging: Paging,
     lists: Vec<SharedBlocklist>,
-    /// Enabled hosts, one of which subscribes to a list.
+    /// Enabled hosts that can act as the subscriber to a shared list.
     hosts: Vec<String>,
     typed: Typed,
-    /// Answer to the question about one address.
+    /// The result of checking a single JID.
     checked: Option<String>,
     error: Option<String>,
 }
 
-/// Contents of the forms.
+/// Submitted values, used to repopulate the forms.
 struct Typed {
     jid: String,
     reason: String,
@@ -57,9 +57,8 @@ struct Typed {
 }
 
 const PATH: &str = "/blocklist";
-/// Other pages with a button that blocks or locks. It leads back to its page.
+/// Other pages that have a block or lock button, and the only allowed targets for the `back` field.
 const SOURCES: [&str; 2] = ["/abuse", "/reports"];
-/// Entries per page.
 const PAGE: u32 = 100;
 
 async fn page(request: PageRequest) -> Answer {
@@ -80,7 +79,7 @@ async fn block(request: PageRequest) -> Answer {
     }
 }
 
-/// The page that has sent the form, if it is one of [`SOURCES`].
+/// Returns the page that submitted the form, if it is one of [`SOURCES`].
 pub(super) fn source(request: &PageRequest) -> Option<&'static str> {
     SOURCES.into_iter().find(|path| *path == request.form.raw("back"))
 }
@@ -93,7 +92,7 @@ async fn exempt(request: PageRequest) -> Answer {
             reason: Some(form.get("reason")),
         })
         .await;
-    after(&request, exempted, Label("The address is exempt from the block list.")).await
+    after(&request, exempted, Label("The JID is now exempt from the blocklist.")).await
 }
 
 async fn remove(request: PageRequest) -> Answer {
@@ -103,7 +102,7 @@ async fn remove(request: PageRequest) -> Answer {
             keeps_exemption: false,
         })
         .await;
-    after(&request, removed, Label("The entry was removed from the block list.")).await
+    after(&request, removed, Label("The entry was removed from the blocklist.")).await
 }
 
 async fn follow(request: PageRequest) -> Answer {
@@ -146,6 +145,7 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
     let BlocklistPage { entries, next } = request.call(ListBlocklist { page }).await?;
     let hosts = request.call(ListDomains).await?;
     let lists = request.call(ListSharedBlocklists {}).await?.lists;
+
     let (check, mut checked) = (request.query.get("check"), None);
     if !check.is_empty() {
         match request.call(CheckBlocklist { address: check.clone() }).await {
@@ -153,8 +153,9 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
             Err(error) => wrong = wrong.or(Some(error)),
         }
     }
+
     let page = Page {
-        frame: request.frame(t("Block list")).await,
+        frame: request.frame(t("Blocklist")).await,
         entries,
         paging: request.paging("after", PAGE, next, |after| address(PATH, &[("after", after)])),
         lists,
@@ -172,7 +173,7 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
     Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-/// Says what a block has done.
+/// Builds the flash message that summarizes a block's effects.
 fn summary(result: &BlockResult) -> String {
     let mut sentences = vec![t1("{0} is blocked.", &result.jid)];
     let counts = [
@@ -184,16 +185,17 @@ fn summary(result: &BlockResult) -> String {
     ];
     sentences.extend(removal(counts, result.is_finished));
     if !result.is_everywhere {
-        sentences.push(t("A server of the cluster has not confirmed the block.").to_owned());
+        sentences.push(t("A cluster node has not confirmed the block.").to_owned());
     }
     sentences.join(" ")
 }
 
-/// Sentences that say what was removed. The counts are in the order of the sentences.
+/// Describes what was removed, omitting zero counts. `counts` holds pending messages, held messages, contact requests,
+/// subscriptions and occupants, in that order.
 pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
     let [messages, held, requests, subscriptions, occupants] = counts;
     let texts = [
-        n("{0} waiting message|{0} waiting messages", messages),
+        n("{0} pending message|{0} pending messages", messages),
         n("{0} held message|{0} held messages", held),
         n("{0} contact request|{0} contact requests", requests),
         n("{0} subscription|{0} subscriptions", subscriptions),
@@ -205,6 +207,7 @@ pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
         .filter(|(count, _)| *count > 0)
         .map(|(_, text)| text)
         .collect();
+
     let mut sentences = Vec::new();
     if !counts.is_empty() {
         sentences.push(t1("Removed: {0}.", counts.join(", ")));
@@ -220,7 +223,7 @@ fn explain(check: &BlockCheck) -> String {
         (Some(entry), _) if check.is_blocked => t2("{0} is blocked by the entry {1}.", &check.jid, entry),
         (Some(entry), _) => t2("{0} is exempt because of the entry {1}.", &check.jid, entry),
         (None, Some((service, node))) => t3(
-            "{0} is blocked by the shared list {1} of {2}.",
+            "{0} is blocked by the shared list {1} from {2}.",
             &check.jid,
             node,
             service,
@@ -229,7 +232,7 @@ fn explain(check: &BlockCheck) -> String {
     }
 }
 
-/// Severity of the state of a list, for its colour.
+/// Returns the CSS class for a shared list's status dot.
 fn severity(list: &SharedBlocklist) -> &'static str {
     match list.state {
         SharedListState::Current => "good",

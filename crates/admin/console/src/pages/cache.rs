@@ -1,4 +1,4 @@
-//! `/cluster/nodes/{node}/caches/{cache}`: the entries of a cache, as one server sees them.
+//! `/cluster/nodes/{node}/caches/{cache}`: a cache's entries, as seen by one node.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -45,17 +45,16 @@ struct Entry {
     owner: String,
 }
 
-/// Entries per page.
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Removes all entries.
+/// Clears the cache on all nodes.
 async fn clear(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
-        let why = t("tick the box to confirm that all entries should be removed").to_owned();
+        let why = t("check the box to confirm that all entries should be removed").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     let cache = request.param("cache");
@@ -68,7 +67,7 @@ async fn clear(request: PageRequest) -> Answer {
         Ok(_) => {
             let node = segment(request.param("node"));
             let path = format!("/cluster/nodes/{node}/caches/{}", segment(cache));
-            Ok(request.done(&path, Label("The cache was cleared on all servers.")))
+            Ok(request.done(&path, Label("The cache was cleared on all nodes.")))
         }
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
@@ -101,6 +100,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             return Err(Refusal::new(error_page::status(&error), &why));
         }
     };
+
     let row = CacheRow::of(info, &node);
     let url = |after: &str| address(&row.path, &[("text", &text), ("after", after)]);
     let paging = request.paging("after", PAGE, found.next, url);
@@ -108,9 +108,10 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
     let entries = found.entries.into_iter().map(|info| Entry {
         owner: info
             .owner
-            .map_or_else(|| t("none (shared by all servers)").to_owned(), name),
+            .map_or_else(|| t("none (shared by all nodes)").to_owned(), name),
         info,
     });
+
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(&t1("Cache: {0}", cache)).await,

@@ -1,4 +1,4 @@
-//! `/certificates/host/{host}`: the certificate of one host, and forms to replace it.
+//! `/certificates/host/{host}`: a host's certificate, with forms for replacing it.
 
 use askama::Template;
 use certificates::{CreateSelfSigned, ReadCertificates, RequestCertificate, ShowAcme};
@@ -38,9 +38,9 @@ struct Page {
     frame: Frame,
     server: ServerChoice,
     row: Row,
-    /// The configuration setting that names the certificate's file, if there is one.
+    /// The configuration key that specifies the certificate file, if any.
     configured: Option<String>,
-    /// Contents of the form for a signing request.
+    /// Additional names, as entered in the certificate signing request (CSR) form.
     names: String,
     key: String,
     parts: Vec<Part>,
@@ -48,7 +48,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// A field of the subject's name.
+/// A form field for one attribute of the CSR's subject.
 struct Part {
     name: &'static str,
     label: Label,
@@ -68,11 +68,11 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Creates a self-signed certificate.
+/// Replaces the host's certificate with a new self-signed one.
 async fn self_signed(request: PageRequest) -> Answer {
     let server = ServerChoice::find(&request).await?;
     if !request.form.is_set("sure") {
-        let why = text!("tick the box to confirm that the current certificate should be replaced");
+        let why = text!("check the box to confirm that the current certificate should be replaced");
         let why = OpsError::Refused(why);
         return show(&request, Some(why)).await;
     }
@@ -85,13 +85,13 @@ async fn self_signed(request: PageRequest) -> Answer {
     {
         Ok(_) => Ok(request.done(
             &server.link("/certificates"),
-            Label("The certificate is installed. New connections use it."),
+            Label("The certificate was installed and applies to new connections."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-/// Creates a signing request. The next page shows it.
+/// Creates a CSR and redirects to the page that displays it.
 async fn request(request: PageRequest) -> Answer {
     let server = ServerChoice::find(&request).await?;
     let form = &request.form;
@@ -115,7 +115,7 @@ async fn request(request: PageRequest) -> Answer {
     match request.call(params).await {
         Ok(_) => Ok(request.done(
             &server.link(&path(&request)),
-            Label("The signing request was created; it is shown below. Its private key stays on the server."),
+            Label("The signing request was created and is shown below. Its private key stays on the server."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -138,6 +138,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         };
         return Err(error.into());
     };
+
     let field_error = |field: &str| match &wrong {
         Some(OpsError::Certificate(refusal)) if refusal.field == field => Some(translate_message(&refusal.why)),
         _ => None,
@@ -153,6 +154,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         .collect();
     let names_error = field_error("names");
     let is_shown_at_field = names_error.is_some() || parts.iter().any(|part| part.error.is_some());
+
     let page = Page {
         frame: request.frame(&info.host).await,
         configured: match &info.source {
@@ -164,7 +166,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         key: request.form.get("key"),
         parts,
         names_error,
-        error: wrong.as_ref().filter(|_| !is_shown_at_field).map(translate_message),
+        error: if is_shown_at_field { None } else { wrong.as_ref().map(translate_message) },
         server,
     };
     Ok(rendered_with(&page, wrong.as_ref()))

@@ -1,4 +1,4 @@
-//! `/certificates/import`: import of a certificate from an authority.
+//! `/certificates/import`: imports a CA-issued certificate.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -30,13 +30,13 @@ struct Page {
     host: String,
     chain: String,
     is_everywhere: bool,
-    /// Whether certificates are ordered automatically.
+    /// Whether ACME is enabled.
     is_ordered: bool,
     host_error: Option<String>,
     chain_error: Option<String>,
     key_error: Option<String>,
     error: Option<String>,
-    /// The result, if some servers could not install the certificate.
+    /// The import result, if installation failed on some nodes.
     partly: Option<InstalledCertificate>,
 }
 
@@ -65,14 +65,14 @@ async fn import(request: PageRequest) -> Answer {
     match request.call(params).await {
         Ok(installed) if installed.failed.is_empty() => Ok(request.done(
             &server.link("/certificates"),
-            Label("The certificate is installed. New connections use it."),
+            Label("The certificate was installed and applies to new connections."),
         )),
         Ok(installed) => show(&request, Outcome::Partly(installed)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
-/// The typed text, or else the uploaded file.
+/// Returns the pasted text, or the uploaded file if nothing was pasted.
 fn text_or_file<'a>(request: &'a PageRequest, field: &str) -> &'a str {
     match request.form.raw(field) {
         text if text.trim().is_empty() => request.form.raw(&format!("{field}-file")),
@@ -104,6 +104,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         error: None,
         partly: None,
     };
+
     let mut status = StatusCode::OK;
     match outcome {
         Outcome::Nothing => {}
@@ -129,7 +130,8 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
     Ok((status, rendered(&page)).into_response())
 }
 
-/// The sent chain, for the next try. A private key is never shown, and nobody can correct a binary file.
+/// Returns the submitted chain for redisplay in the form, or an empty string if it is binary or contains a private key,
+/// which must never be echoed.
 fn correctable(chain: &str) -> &str {
     let is_binary =
         |letter: char| letter == char::REPLACEMENT_CHARACTER || letter.is_control() && !letter.is_whitespace();

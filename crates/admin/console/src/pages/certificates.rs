@@ -1,4 +1,4 @@
-//! `/certificates`: the certificates of all hosts, on this server or on another one of the cluster.
+//! `/certificates`: every host's certificate, on this node or on a peer.
 
 use askama::Template;
 use certificates::{AcmeOverview, AcmeState, ListRevocations, ReadCertificates, ShowAcme};
@@ -29,35 +29,35 @@ struct Page {
     frame: Frame,
     server: ServerChoice,
     rows: Vec<Row>,
-    /// The authority's directory URL, if certificates are ordered automatically.
+    /// The ACME directory URL, if ACME is enabled.
     ordered_at: Option<String>,
     console_names: Vec<(String, bool)>,
-    /// Revocation lists, each with whether it is out of date.
+    /// `(is_outdated, list)` for each certificate revocation list (CRL).
     revocations: Vec<(bool, RevocationListInfo)>,
-    /// Reason why they are unknown.
+    /// The error to show if the CRLs could not be loaded.
     revocations_error: Option<String>,
 }
 
-/// A host in the table.
+/// One host's row in the certificate table.
 pub(super) struct Row {
     pub(super) info: HostCertificate,
     pub(super) source: String,
     pub(super) advice: Vec<(&'static str, String)>,
     pub(super) link: String,
-    /// State of automatic orders, if they are on.
+    /// CSS class and description of the ACME order status, if ACME is enabled for the host.
     pub(super) ordered: Option<(&'static str, String)>,
 }
 
-/// The server whose certificates are shown. Each server has its own certificate files.
+/// The node whose certificates are shown. Each node has its own certificate files.
 pub(super) struct ServerChoice {
-    /// Its node number; `None` for this server.
+    /// The node ID, or `None` for the local node.
     pub(super) node: Option<u64>,
     pub(super) name: String,
-    /// Its name for links; empty for this server.
+    /// Identifies the node in URLs. Empty for the local node.
     link_name: String,
-    /// All servers, for their names.
+    /// All nodes, for looking up names.
     nodes: Vec<Node>,
-    /// The other servers of the cluster: URL and name.
+    /// URL and name of each other cluster member.
     pub(super) others: Vec<(String, String)>,
 }
 
@@ -83,7 +83,7 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-/// Names of the console (`console.hosts`), each with whether one of these certificates covers it.
+/// Returns the hostnames in `console.hosts`, each paired with whether a certificate in `served` covers it.
 async fn console_names(request: &PageRequest, served: &[HostCertificate]) -> Result<Vec<(String, bool)>, OpsError> {
     let values = request.services().properties.effective_values().await?;
     let names = values.get("console.hosts").and_then(|names| names.value.as_list());
@@ -91,7 +91,7 @@ async fn console_names(request: &PageRequest, served: &[HostCertificate]) -> Res
     Ok(names.unwrap_or_default().iter().map(with_cover).collect())
 }
 
-/// Says for each list whether its authority must have issued a newer one.
+/// Pairs each CRL with whether its next update time has passed.
 fn with_ages(lists: Vec<RevocationListInfo>, now: Timestamp) -> Vec<(bool, RevocationListInfo)> {
     let is_old = |list: &RevocationListInfo| list.next_at.is_some_and(|next| next < now);
     lists.into_iter().map(|list| (is_old(&list), list)).collect()
@@ -111,7 +111,7 @@ impl Row {
         }
     }
 
-    /// Adds the state of automatic orders.
+    /// Adds the host's ACME order status.
     pub(super) fn with_orders(self, acme: &AcmeOverview) -> Self {
         let host = acme.hosts.iter().find(|host| host.host == self.info.host);
         let shown = host.filter(|host| host.state != AcmeState::Off);
@@ -124,7 +124,7 @@ impl Row {
 }
 
 impl ServerChoice {
-    /// Reads the server from the query string or the form.
+    /// Resolves the `node` parameter from the query string or form, defaulting to the local node.
     pub(super) async fn find(request: &PageRequest) -> Result<Self, OpsError> {
         let here = request.call(ShowCluster {}).await?.node;
         let chosen = match (request.query.raw("node"), request.form.raw("node")) {
@@ -132,6 +132,7 @@ impl ServerChoice {
             ("", text) | (text, _) => Some(request.call(FindNode { node: text.to_owned() }).await?),
         };
         let chosen = chosen.filter(|node| Some(node.id) != here);
+
         let nodes = request.call(ListNodes {}).await?.nodes;
         let shown = chosen.as_ref().map(|node| node.id).or(here);
         let name = nodes.iter().find(|node| Some(node.id) == shown);
@@ -144,8 +145,9 @@ impl ServerChoice {
                 node.name.clone(),
             )
         });
+
         Ok(Self {
-            name: name.map_or_else(|| t("this server").to_owned(), |node| node.name.clone()),
+            name: name.map_or_else(|| t("this node").to_owned(), |node| node.name.clone()),
             others: others.collect(),
             node: chosen.as_ref().map(|node| node.id),
             link_name: chosen.map(|node| node.link_name).unwrap_or_default(),
@@ -153,17 +155,17 @@ impl ServerChoice {
         })
     }
 
-    /// URL of a page about the same server.
+    /// Returns a link to `path` that preserves the node selection.
     pub(super) fn link(&self, path: &str) -> String {
         address(path, &[("node", &self.link_name)])
     }
 
-    /// Value of the hidden form field.
+    /// Returns the value for the hidden `node` form field.
     pub(super) fn field(&self) -> &str {
         &self.link_name
     }
 
-    /// Name of a server.
+    /// Returns the display name for a node ID.
     pub(super) fn name_of(&self, node: &u64) -> String {
         super::sessions::name(&self.nodes, *node)
     }
@@ -185,8 +187,8 @@ fn source(info: &HostCertificate) -> String {
     match &info.source {
         _ if info.chain.is_empty() => t("none##source").to_owned(),
         CertificateSource::Made => t("created by the server").to_owned(),
-        CertificateSource::PutIn => t("imported by an operator").to_owned(),
+        CertificateSource::PutIn => t("imported by an administrator").to_owned(),
         CertificateSource::Acme => t("ordered through ACME").to_owned(),
-        CertificateSource::Configuration(by) => t1("a file set by {0}", by),
+        CertificateSource::Configuration(by) => t1("file specified by {0}", by),
     }
 }

@@ -1,4 +1,4 @@
-//! `/cluster`: clustering on or off, the members with their links, and other servers that share the database.
+//! `/cluster`: the clustering toggle, cluster members and their links, and other nodes that share the database.
 
 use std::collections::BTreeMap;
 
@@ -37,45 +37,47 @@ struct Page {
     error: Option<String>,
 }
 
-/// The part of the page with live updates.
+/// The live-updated part of the page.
 #[derive(Template)]
 #[template(path = "cluster_live.html")]
 pub(crate) struct View {
     status: Cluster,
     database: &'static str,
     node_status: String,
+    /// The leader's name.
     senior: Option<String>,
-    /// Servers that do not report any more, and are no members.
+    /// Non-members that have stopped reporting.
     silent: Vec<Row>,
     members: Vec<Row>,
     others: Vec<Row>,
     drawing: Option<Drawing>,
-    /// Reason why the servers are unknown.
+    /// The error to show if the node list could not be loaded.
     unknown: Option<String>,
-    /// Names of the servers by version.
+    /// Node names, grouped by software version.
     versions: BTreeMap<String, Vec<String>>,
     may_switch: bool,
     csrf: String,
 }
 
-/// A server in the table.
+/// One node's table row.
 struct Row {
     info: Node,
     path: String,
     is_here: bool,
-    /// State as text, and its severity: `good`, `warn`, `bad` or `calm`.
     state: String,
+    /// `good`, `warn`, `bad` or `calm`.
     severity: &'static str,
+    /// This node's percentage of all sessions.
     share: Option<u64>,
-    /// Metrics, or the reason why they are unknown.
+    /// The node's metrics, or the reason they are unavailable.
     report: Result<NodeReport, String>,
-    /// Uptime of its process, in minutes. With seconds, the page would change every second.
+    /// Process uptime, rounded to minutes so that the page does not change every second.
     up: Option<String>,
-    /// Whether it has failed and may be removed.
+    /// Whether the node has failed and can be removed.
     is_dead: bool,
 }
 
-/// The page that asks for confirmation before clustering is switched off.
+/// Confirmation page for disabling clustering.
 #[derive(Template)]
 #[template(path = "cluster_off.html")]
 struct OffPage {
@@ -88,7 +90,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Turns clustering on or off for all servers that share the database.
+/// Enables or disables clustering for all nodes that share the database.
 async fn switch(request: PageRequest) -> Answer {
     if request.form.raw("to") == "off" && !request.form.is_set("confirm") {
         return ask_off(request).await;
@@ -96,31 +98,31 @@ async fn switch(request: PageRequest) -> Answer {
     let (switched, notice) = match request.form.raw("to") {
         "on" => (
             request.call(SwitchCluster { enabled: true }).await,
-            Label("Clustering was switched on for every server that shares the database."),
+            Label("Clustering was enabled for all nodes that share the database."),
         ),
         "off" => (
             request.call(SwitchCluster { enabled: false }).await,
-            Label("Clustering was switched off for every server that shares the database."),
+            Label("Clustering was disabled for all nodes that share the database."),
         ),
         _ => {
             return Err(Refusal::new(
                 StatusCode::BAD_REQUEST,
-                t("Clustering can only be on or off. Nothing was done."),
+                t("Invalid clustering state. No changes were made."),
             ));
         }
     };
     match switched {
-        // The setting is saved. The page shows the progress.
+        // The change is stored; the live page shows it taking effect.
         Ok(_) => Ok(request.done("/cluster", notice)),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-/// Says what happens without a cluster, and asks whether to go on.
+/// Explains the consequences of disabling clustering and asks for confirmation.
 async fn ask_off(request: PageRequest) -> Answer {
     let status = request.call(ShowCluster {}).await?;
     Ok(rendered(&OffPage {
-        frame: request.frame(t("Switch clustering off?")).await,
+        frame: request.frame(t("Disable clustering?")).await,
         is_enabled: status.enabled,
         members: status.members,
     }))
@@ -138,15 +140,16 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
 }
 
 impl View {
-    /// Builds the view for this user.
+    /// Builds the view, with only the controls that the user's role permits.
     pub(crate) fn of(snapshot: &ClusterSnapshot, request: &PageRequest) -> Self {
         let status = snapshot.status.clone();
         let (mut nodes, unknown) = match &snapshot.nodes {
             Ok(nodes) => (nodes.clone(), None),
             Err(why) => (Vec::new(), Some(translate_message(why))),
         };
-        // Silent servers come first.
+        // List unresponsive nodes first.
         nodes.sort_by(|a, b| (!is_silent(a), &a.name, a.id).cmp(&(!is_silent(b), &b.name, b.id)));
+
         let total = nodes.iter().filter_map(|node| node.sessions).sum();
         let mut versions = BTreeMap::<String, Vec<String>>::new();
         for node in nodes.iter().filter(|node| !is_silent(node)) {
@@ -156,18 +159,20 @@ impl View {
                 .push(node.name.clone());
         }
         let senior = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
+
         let now = Timestamp::now();
         let rows = nodes.into_iter().map(|node| Row::of(node, snapshot, total, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
         let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_silent(&row.info));
         let failed = if members.is_empty() { &[] } else { silent.as_slice() };
         let mut drawn: Vec<Member<'_>> = members.iter().chain(failed).map(Row::member).collect();
-        // A server keeps its place when it fails.
+        // Sort by name so that a node keeps its position in the diagram when it fails.
         drawn.sort_by_key(|member| (member.name, member.node));
+
         Self {
             database: format::database(&status.database),
             node_status: node_status(&status),
-            senior: senior.or_else(|| status.senior.map(|number| t1("server {0}", number))),
+            senior: senior.or_else(|| status.senior.map(|number| t1("node {0}", number))),
             drawing: Drawing::of(&drawn),
             silent,
             members,
@@ -182,7 +187,7 @@ impl View {
 }
 
 impl View {
-    /// The versions, each with its servers.
+    /// Lists each version with the nodes that run it.
     fn version_list(&self) -> String {
         let version = |(version, names): (&String, &Vec<String>)| t2("{0} on {1}", version, names.join(", "));
         self.versions.iter().map(version).collect::<Vec<_>>().join("; ")
@@ -227,14 +232,14 @@ impl Row {
     }
 }
 
-/// Stanzas from and to the clients of a server.
+/// Formats a node's combined inbound and outbound c2s stanza rate.
 fn traffic(report: &NodeReport) -> String {
     let stanzas = report.now.stanzas_in.saturating_add(report.now.stanzas_out);
     format::per_sec(report.now.tenths_per_sec(stanzas))
 }
 
 fn processor_wait(report: &NodeReport) -> String {
-    t1("processor: {0}", format::micros(report.now.processor_wait_micros))
+    t1("CPU: {0}", format::micros(report.now.processor_wait_micros))
 }
 
 fn database_wait(report: &NodeReport) -> String {

@@ -1,4 +1,4 @@
-//! `/cluster/charts` and `/cluster/outages`: the last days of all servers.
+//! `/cluster/charts` and `/cluster/outages`: recent metrics and outages for all nodes.
 
 use std::time::Duration;
 
@@ -43,9 +43,9 @@ struct OutagesPage {
     outages: Vec<Outage>,
 }
 
-/// Longest stop that is called a restart.
+/// A clean stop no longer than this is reported as a restart.
 const RESTART_SECS_MAX: u64 = 600;
-/// Interval between two updates of the charts, as between two samples.
+/// How often the charts refresh. Matches the sampling interval.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 async fn charts_page(request: PageRequest) -> Answer {
@@ -64,12 +64,12 @@ async fn outages_page(request: PageRequest) -> Answer {
     }))
 }
 
-/// The time range that the user has chosen, or the last day.
+/// Returns the selected time range, defaulting to the last 24 hours.
 pub(super) fn range(request: &PageRequest) -> Range {
     Range::chosen(&request.query).unwrap_or(Range::DAY)
 }
 
-/// Charts of all servers, or only of the one with this name.
+/// Builds charts for all nodes, or for the node named by `only`.
 pub(super) async fn charts(
     request: &PageRequest,
     metrics: &[Metric<NodeMetrics>],
@@ -82,7 +82,7 @@ pub(super) async fn charts(
     }
 }
 
-/// Class of the dot before an outage.
+/// Returns the CSS class for an outage's status dot.
 pub(super) fn severity(outage: &OutageTime) -> &'static str {
     match outage.cause {
         OutageCause::Stopped => "calm",
@@ -90,7 +90,7 @@ pub(super) fn severity(outage: &OutageTime) -> &'static str {
     }
 }
 
-/// What has happened to the server, as a sentence without its full stop.
+/// Describes what happened to the node, without a trailing period.
 pub(super) fn headline(outage: &OutageTime) -> String {
     let is_brief = |end| format::secs_between(outage.began_at, end) <= RESTART_SECS_MAX;
     match outage.cause {
@@ -101,18 +101,18 @@ pub(super) fn headline(outage: &OutageTime) -> String {
     }
 }
 
-/// The end of an outage.
+/// Describes how long the outage lasted, or that it is ongoing.
 pub(super) fn ending(outage: &OutageTime) -> String {
     match outage.ended_at {
         Some(end) => t1(
-            "back after {0}",
+            "recovered after {0}",
             format::span(format::secs_between(outage.began_at, end)),
         ),
-        None => t("not back yet").to_owned(),
+        None => t("still down").to_owned(),
     }
 }
 
-/// One browser's charts as last sent.
+/// The chart HTML last sent to one browser.
 #[derive(Default)]
 struct Live(String);
 

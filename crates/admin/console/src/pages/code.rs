@@ -1,4 +1,4 @@
-//! `/login/code`: the second step of a login, with a code of the second factor.
+//! `/login/code`: the two-factor authentication (2FA) step of a login.
 
 use askama::Template;
 use axum::{
@@ -26,12 +26,12 @@ struct Page<'a> {
     icon: &'static str,
     form_token: &'a str,
     next: &'a str,
-    /// Fields of a form whose login had ended.
+    /// Hidden fields that preserve a form submitted after the login expired.
     kept: Vec<(String, String)>,
     error: Option<String>,
 }
 
-/// The form. It needs a correct password first.
+/// Shows the code form, or redirects to `/login` if the password step has not been completed.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     let token = cookies::code(request.headers(), console.channel);
     let is_waiting = match token {
@@ -50,10 +50,10 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     show(&console, request.headers(), &query, StatusCode::OK, None)
 }
 
-/// Checks the code.
+/// Verifies the code and completes the login.
 pub(crate) async fn enter(State(console): State<Console>, request: Request) -> Response {
     let Some(client) = request_checks::client(&request) else {
-        return PlainError(StatusCode::FORBIDDEN, t("The address of this client is unknown.")).into_response();
+        return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
@@ -67,6 +67,7 @@ pub(crate) async fn enter(State(console): State<Console>, request: Request) -> R
     let Some(waiting) = cookies::code(headers, channel) else {
         return Redirect::to("/login").into_response();
     };
+
     match console
         .services
         .subsystem::<Logins>()

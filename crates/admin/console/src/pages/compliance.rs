@@ -1,4 +1,4 @@
-//! `/compliance`: the archive of a host that users cannot evade.
+//! `/compliance`: a host's compliance archive, which users cannot opt out of.
 
 use askama::Template;
 use axum::{
@@ -42,7 +42,7 @@ struct Page<'a> {
     hosts: Vec<String>,
     host: String,
     archive: ComplianceArchive,
-    /// Contents of the form that was sent.
+    /// Submitted values, used to repopulate the forms.
     form: &'a Fields,
     found: Option<RecordedMessages>,
     error: Option<String>,
@@ -61,7 +61,7 @@ async fn change(request: PageRequest) -> Answer {
     }
 }
 
-/// Returns the notice for the next page.
+/// Performs the action named by the form and returns its flash message.
 async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
     let form = &request.form;
     let (address, reason) = (form.get("address"), form.get("reason"));
@@ -70,8 +70,8 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
         "hold" => {
             if request.call(PlaceLegalHold { host, address, reason }).await?.is_unknown {
                 return Ok(Label(
-                    "The hold was placed, but no account has this address. Unless the account was deleted, check the \
-                     address for mistakes.",
+                    "The hold was placed, but no account has this JID. Unless the account was deleted, check the \
+                     JID for typos.",
                 ));
             }
         }
@@ -86,10 +86,10 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
             request.call(enable).await?;
         }
     }
-    Ok(Label("The compliance archive was changed."))
+    Ok(Label("The compliance archive was updated."))
 }
 
-/// Shows messages, or sends them as a file. The audit log records both.
+/// Searches the archive or exports the results as CSV. Both are recorded in the audit log.
 async fn search(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let search = match read_search(&request) {
@@ -103,11 +103,13 @@ async fn search(request: PageRequest) -> Answer {
         since: search.since,
         until: search.until,
     };
+
     if request.form.raw("act") != "export" {
         let before = search.before;
         let found = request.call(SearchCompliance { host, filter, before }).await;
         return show(&request, found.map(Some)).await;
     }
+
     let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8"),
         (CONTENT_DISPOSITION, "attachment; filename=\"messages.csv\""),

@@ -1,4 +1,4 @@
-//! `/components`: programs that serve a domain of their own (XEP-0114), such as gateways to other networks.
+//! `/components`: external components (XEP-0114), such as gateways to other networks.
 
 use askama::Template;
 use ops::{
@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     rows: Vec<Row>,
-    /// A new secret with its domain. It is shown only now.
+    /// The domain and secret of a newly added component. The secret is shown only once.
     created: Option<(String, String)>,
     typed: String,
     error: Option<String>,
@@ -37,7 +37,7 @@ struct Page {
 
 struct Row {
     domain: String,
-    /// Name of the server that the component is connected to.
+    /// Name of the node that the component is connected to.
     node: Option<String>,
     privileges: String,
 }
@@ -46,7 +46,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Adds a component. The response itself shows its secret, which no page shows again.
+/// Adds a component. Renders the page instead of redirecting, because this is the only time the secret is shown.
 async fn add(request: PageRequest) -> Answer {
     let domain = request.form.get("domain");
     match request
@@ -62,7 +62,7 @@ async fn add(request: PageRequest) -> Answer {
 async fn set_privileges(request: PageRequest) -> Answer {
     let (domain, privileges) = (request.form.get("component"), vec![request.form.get("privileges")]);
     match request.call(SetPrivileges { domain, privileges }).await {
-        Ok(()) => Ok(request.done("/components", Label("The privileges were set."))),
+        Ok(()) => Ok(request.done("/components", Label("The privileges were saved."))),
         Err(error) => show(&request, None, Some(error)).await,
     }
 }

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/contacts`: the roster of an account.
+//! `/accounts/{address}/contacts`: an account's roster.
 
 use askama::Template;
 use ops::{
@@ -39,7 +39,6 @@ struct Page {
     error: Option<String>,
 }
 
-/// Contacts per page.
 const PAGE: u32 = 50;
 const SUBPAGE: &str = "/contacts";
 
@@ -47,7 +46,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Adds or changes a contact.
+/// Adds or updates a roster item.
 async fn put(request: PageRequest) -> Answer {
     let groups = groups(&request);
     let (contact, name) = (request.form.get("contact"), request.form.get("name"));
@@ -60,26 +59,26 @@ async fn put(request: PageRequest) -> Answer {
     after(
         &request,
         put.await,
-        Label("The contact was saved; the user’s clients are notified."),
+        Label("The contact was saved, and the user’s clients are being notified."),
     )
     .await
 }
 
 async fn remove(request: PageRequest) -> Answer {
-    // The address is from the list, which may have addresses that nobody could enter today.
+    // Use the raw value: the stored roster may contain JIDs that would no longer pass validation.
     let contact = request.form.raw("contact");
     let removed = request.call(RemoveContact {
         jid: request.param("address").to_owned(),
         contact: contact.to_owned(),
     });
     let notice = Label(
-        "The contact was removed from the user’s own list; shared groups can still show it. The user’s clients are \
-         notified.",
+        "The contact was removed from the user’s roster, but may still appear through a shared group. The user’s \
+         clients are being notified.",
     );
     after(&request, removed.await, notice).await
 }
 
-/// Parses the groups, one per line.
+/// Parses the roster groups field, which has one group per line.
 fn groups(request: &PageRequest) -> Vec<String> {
     let lines = request.form.raw("groups").lines().map(str::trim);
     lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! `/database`: state of the database, as this server sees it.
+//! `/database`: database health, as seen by this node.
 
 use askama::Template;
 use jiff::Timestamp;
@@ -44,20 +44,20 @@ struct SlowRow {
     last_at: Timestamp,
 }
 
-/// A requirement of clustering.
+/// A clustering prerequisite and whether the database meets it.
 struct Need {
     what: &'static str,
     severity: &'static str,
     text: String,
 }
 
-/// Maximum difference between the clocks of database and server, in milliseconds.
+/// Maximum acceptable clock skew between the database and this node.
 const CLOCKS_APART_MILLIS: u64 = 1_000;
 
 async fn page(request: PageRequest) -> Answer {
     let info = request.call(ShowDatabase).await?;
     let health = &info.health;
-    // Only databases that report table sizes estimate the number of rows.
+    // Databases that report table sizes only estimate their row counts; the others count rows up to a cap.
     let row = |table: &ops::TableUsage| TableRow {
         name: table.name.clone(),
         rows: match table.bytes {
@@ -88,6 +88,7 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
         let (severity, text) = judged.unwrap_or_else(|why| ("warn", t1("unknown: {0}", why)));
         Need { what, severity, text }
     };
+
     let writable = shared.is_read_only.clone().map(|is_read_only| {
         if is_read_only {
             (
@@ -102,15 +103,16 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
             )
         }
     });
+
     let connections = match (&shared.connections_max, &shared.connections) {
         (Ok(max), Ok(open)) => {
             let ours = shared.connections_ours;
             let servers = max / ours.max(1);
             let severity = if servers < 2 { "bad" } else { "good" };
             let text = [
-                t2("{0} of {1} are open, as far as this server can see", open, max),
+                t2("{0} of {1} are open, as seen by this node", open, max),
                 t2(
-                    "this server opens at most {0}, so there is room for {1} such servers",
+                    "this node opens at most {0}, so there is room for {1} such nodes",
                     ours,
                     servers,
                 ),
@@ -120,18 +122,19 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
         }
         (Err(why), _) | (_, Err(why)) => Err(why.clone()),
     };
+
     let clock = shared.clock_ahead_millis.clone().map(|ahead| {
         let apart = ahead.unsigned_abs();
         if apart <= CLOCKS_APART_MILLIS {
             (
                 "good",
-                t1("within {0} of this server’s clock", format::millis(CLOCKS_APART_MILLIS)),
+                t1("within {0} of this node’s clock", format::millis(CLOCKS_APART_MILLIS)),
             )
         } else if ahead < 0 {
             (
                 "warn",
                 t1(
-                    "{0} behind this server’s clock: synchronise both with NTP",
+                    "{0} behind this node’s clock: synchronize both with NTP",
                     format::millis(apart),
                 ),
             )
@@ -139,12 +142,13 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
             (
                 "warn",
                 t1(
-                    "{0} ahead of this server’s clock: synchronise both with NTP",
+                    "{0} ahead of this node’s clock: synchronize both with NTP",
                     format::millis(apart),
                 ),
             )
         }
     });
+
     vec![
         need(t("Writable"), writable),
         need(t("Connections"), connections),

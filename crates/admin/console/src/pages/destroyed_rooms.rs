@@ -1,4 +1,4 @@
-//! `/rooms/destroyed`: addresses of destroyed chat rooms.
+//! `/rooms/destroyed`: destroyed rooms whose JIDs are still reserved.
 
 use askama::Template;
 use ops::{
@@ -30,7 +30,7 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     rooms: Vec<DestroyedRoom>,
-    /// Rooms whose visits are still kept, for those who may see them.
+    /// Former rooms whose visit history is still retained. Empty if the user may not view it.
     past: Vec<PastRoom>,
     paging: Paging,
     error: Option<String>,
@@ -53,7 +53,7 @@ async fn release(request: PageRequest) -> Answer {
     {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(&address(PATH, &[("host", &host)]), Label("The address was released.")))
+            Ok(request.done(&address(PATH, &[("host", &host)]), Label("The JID was released.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }

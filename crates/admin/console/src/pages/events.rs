@@ -1,4 +1,4 @@
-//! `/cluster/events`: live updates of the clustering page. All open pages share one snapshot of the cluster.
+//! `/cluster/events`: live updates for the clustering page. All open pages share one cluster snapshot.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/cluster/events", WatchCluster::NEEDS, stream)]
 }
 
-/// One browser's page as last sent.
+/// Live update state for one browser.
 struct Page {
     snapshots: watch::Receiver<Option<Arc<ClusterSnapshot>>>,
     view: String,

@@ -1,4 +1,4 @@
-//! `/audit/export`: the audit log as a file, for spreadsheets and programs.
+//! `/audit/export`: streams the audit log as CSV or JSON Lines.
 
 use std::io;
 
@@ -28,7 +28,6 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/audit/export", ListAuditLog::NEEDS, file)]
 }
 
-/// Format of the file.
 #[derive(Debug, Clone, Copy)]
 enum Format {
     /// CSV (RFC 4180).
@@ -39,12 +38,12 @@ enum Format {
 
 const CSV_HEAD: &str = "id,time,actor,address,node,act,target,before,after,outcome\r\n";
 
-/// State of an export.
+/// An export in progress.
 struct Export {
     request: PageRequest,
     search: ListAuditLog,
     format: Format,
-    /// Next entries to send. `None` at the end.
+    /// The next page of entries to send, or `None` when the export is complete.
     next: Option<AuditPage>,
     has_started: bool,
 }
@@ -54,7 +53,7 @@ async fn file(request: PageRequest) -> Answer {
         "jsonl" => (Format::JsonLines, "application/jsonl; charset=utf-8", "audit.jsonl"),
         "csv" | "" => (Format::Csv, "text/csv; charset=utf-8", "audit.csv"),
         _ => {
-            let why = t("The audit log can be exported as csv or jsonl.");
+            let why = t("The export format must be csv or jsonl.");
             return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
         }
     };
@@ -62,8 +61,10 @@ async fn file(request: PageRequest) -> Answer {
     if let Some(why) = date_error {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
     }
+
     search.page = Page::first(PAGE_MAX);
-    // The first entries are read before the response begins. So an error gives an error page, not a broken file.
+    // Fetch the first page before starting the response, so that a failure produces an error page rather than a
+    // truncated file.
     let first = request.call(search.clone()).await?;
     let export = Export {
         request,
@@ -76,14 +77,15 @@ async fn file(request: PageRequest) -> Answer {
         let part = export.part().await.map_err(io::Error::other)?;
         Ok::<_, io::Error>(part.map(|part| (part, export)))
     });
+
     let disposition = format!("attachment; filename=\"{name}\"");
     let head = [(CONTENT_TYPE, kind.to_owned()), (CONTENT_DISPOSITION, disposition)];
     Ok((head, Body::from_stream(parts)).into_response())
 }
 
 impl Export {
-    /// Returns the next part of the file. If the database fails in the middle, the response is aborted, so that the
-    /// file does not look complete.
+    /// Returns the next chunk of the file. A database error aborts the response, so that a partial download does not
+    /// look complete.
     async fn part(&mut self) -> Result<Option<String>, OpsError> {
         let Some(page) = self.next.take() else { return Ok(None) };
         let mut text = match self.format {
@@ -105,7 +107,7 @@ impl Export {
     }
 }
 
-/// Unlike in the REST API, the ID and the time (in microseconds since 1970) are numbers.
+/// Encodes an entry as one JSON line. Unlike in the REST API, `id` and `at` (Unix time in microseconds) are numbers.
 fn json(row: &AuditEntry) -> String {
     let mut entry = serde_json::json!(row);
     entry["id"] = row.id.parse::<i64>().ok().into();

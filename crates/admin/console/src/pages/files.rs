@@ -1,4 +1,4 @@
-//! `/files`: files that users have uploaded (XEP-0363), the largest first.
+//! `/files`: uploaded files (XEP-0363), largest first.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -37,7 +37,6 @@ struct Page {
     error: Option<String>,
 }
 
-/// Files per page.
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {

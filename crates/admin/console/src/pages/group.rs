@@ -1,4 +1,4 @@
-//! `/groups/{host}/{name}`: a group, its members, and the rosters that show them.
+//! `/groups/{host}/{name}`: a group's members and shared roster settings.
 
 use std::collections::HashMap;
 
@@ -50,11 +50,13 @@ struct Page {
     frame: Frame,
     group: Group,
     path: String,
+    /// Describes whose rosters show the group.
     shown: String,
     form: GroupForm,
     viewers: String,
     viewers_error: Option<String>,
     members: Vec<Member>,
+    /// The members' accounts, by JID.
     people: HashMap<String, Account>,
     prefix: String,
     lines: String,
@@ -74,14 +76,13 @@ struct DeletePage {
     error: Option<String>,
 }
 
-/// Members per page.
 const PAGE: u32 = 50;
 
-/// An error, by the place on the page where it is shown.
+/// A form error. The variant determines where on the page it appears.
 enum FormError {
     Form(OpsError),
     Members(OpsError),
-    /// Some lines could not be added.
+    /// Partial success: a summary of what was added, and the rejected lines.
     Lines(String, Vec<RefusedMember>),
     Failed(OpsError),
 }
@@ -111,12 +112,12 @@ async fn change(request: PageRequest) -> Answer {
         .await
         .map(drop)
     {
-        Ok(()) => Ok(request.done(&path(host(&request), name(&request)), Label("The group was changed."))),
+        Ok(()) => Ok(request.done(&path(host(&request), name(&request)), Label("The group was updated."))),
         Err(error) => show(&request, Some(FormError::Form(error))).await,
     }
 }
 
-/// Adds the accounts in the text field, one per line.
+/// Adds the accounts listed in the text area, one per line.
 async fn add_members(request: PageRequest) -> Answer {
     let lines = request.form.raw("lines");
     let added = request
@@ -156,14 +157,14 @@ async fn set_admin(request: PageRequest) -> Answer {
         true => request.call(GrantGroupAdmin { host, group, jid }).await,
         false => request.call(RevokeGroupAdmin { host, group, jid }).await,
     };
-    after(&request, set, Label("The group was changed.")).await
+    after(&request, set, Label("The group was updated.")).await
 }
 
 async fn ask_to_delete(request: PageRequest) -> Answer {
     show_delete(&request, None, StatusCode::OK).await
 }
 
-/// Deletes the group, if its name was typed to confirm.
+/// Deletes the group, provided the user typed its name as confirmation.
 async fn delete(request: PageRequest) -> Answer {
     if request.form.get("confirm") != name(&request) {
         let why = t1("type {0} to confirm", name(&request));
@@ -209,12 +210,14 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         .await
         .map(|it| (it.members, it.next));
     let (members, next) = found?;
+
     let path = path(host(request), name(request));
     let url = |after: &str| address(&path, &[("prefix", prefix.as_str()), ("after", after)]);
     let mut paging = request.paging("after", PAGE, next, url);
     if prefix.is_empty() {
         paging = paging.with_total(members.len(), group.members, false);
     }
+
     let jids = members.iter().map(|member| member.jid.clone()).collect();
     let mut page = Page {
         people: request.call(ListPeople { jids }).await?,
@@ -243,7 +246,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
 }
 
 impl Page {
-    /// Shows an error, and keeps the typed values.
+    /// Attaches an error to the page, preserves the submitted values, and returns the HTTP status.
     fn show_error(&mut self, request: &PageRequest, wrong: FormError) -> StatusCode {
         match wrong {
             FormError::Form(error) => {

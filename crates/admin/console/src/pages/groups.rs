@@ -1,4 +1,4 @@
-//! `/groups`: the groups of a host, and the form for a new one.
+//! `/groups`: lists a host's groups and creates new ones.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -51,31 +51,30 @@ struct NewPage {
     error: Option<String>,
 }
 
-/// The settings of a group in a form.
+/// A group's editable settings.
 pub(crate) struct GroupForm {
     pub(crate) display_name: String,
     pub(crate) description: String,
     pub(crate) sharing: Sharing,
 }
 
-/// Groups per page.
 const PAGE: u32 = 50;
 
-/// The users whose rosters show a group: form value, type and label.
+/// The options for whose rosters show a group: form value, variant and label.
 pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
-    ("nobody", Shown::Nobody, Label("nobody")),
+    ("nobody", Shown::Nobody, Label("no one")),
     ("members", Shown::Members, Label("its members")),
-    ("host", Shown::Host, Label("all users of the host")),
-    ("groups", Shown::Groups, Label("its members and chosen groups")),
-    ("other-groups", Shown::OtherGroups, Label("chosen groups only")),
+    ("host", Shown::Host, Label("all users on the host")),
+    ("groups", Shown::Groups, Label("its members and selected groups")),
+    ("other-groups", Shown::OtherGroups, Label("selected groups only")),
 ];
 
-/// Path of a group's page.
+/// Returns the path of a group's page.
 pub(crate) fn path(host: &str, name: &str) -> String {
     format!("/groups/{}/{}", segment(host), segment(name))
 }
 
-/// Description of the users whose rosters show a group.
+/// Describes whose rosters show a group.
 pub(crate) fn shown(sharing: &Sharing) -> String {
     match sharing.shown_to {
         Shown::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
@@ -89,12 +88,12 @@ pub(crate) fn shown(sharing: &Sharing) -> String {
     }
 }
 
-/// Reads the settings of a group from a form.
+/// Parses a group's settings from a submitted form.
 pub(crate) fn form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
     let shown = SHOWN.iter().find(|(name, ..)| *name == value);
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
-    // The browser sends the list also while it is hidden.
+    // The browser submits the list even when it is hidden.
     let viewers = if shown_to.has_viewers() {
         lines(fields.raw("viewers"))
     } else {
@@ -112,7 +111,7 @@ fn lines(text: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// Names of all groups of a host, for lists in forms.
+/// Returns the names of all of a host's groups, for use in select boxes.
 pub(super) async fn names(request: &PageRequest, host: &str) -> Result<Vec<String>, OpsError> {
     let mut list = ListGroups {
         host: Some(host.to_owned()),
@@ -153,12 +152,10 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-/// The form for a new group.
 async fn new(request: PageRequest) -> Answer {
     show_new(&request, None).await
 }
 
-/// Creates the group.
 async fn add(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let (
@@ -205,6 +202,7 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         ) => viewers_error = Some(translate_message(&failed)),
         Some(failed) => error = Some(translate_message(&failed)),
     }
+
     let page = NewPage {
         frame: request.frame(t("New group")).await,
         hosts,

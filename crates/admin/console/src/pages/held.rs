@@ -1,4 +1,4 @@
-//! `/accounts/{address}/held`: an account's policy for strangers, and the messages that it holds.
+//! `/accounts/{address}/held`: an account's stranger policy and held messages.
 
 use askama::Template;
 use i18n::text;
@@ -41,7 +41,7 @@ struct Page {
     choices: Vec<Choice>,
     host_policy: &'static str,
     senders: Vec<HeldSender>,
-    /// The messages that an owner reads, and their sender.
+    /// The messages from `sender` that an owner has opened.
     read: Vec<HeldMessage>,
     sender: String,
     error: Option<String>,
@@ -65,7 +65,7 @@ async fn set_policy(request: PageRequest) -> Answer {
     after(&request, saved, Label("The policy was saved.")).await
 }
 
-/// Shows the messages of one sender. The audit log records who read them.
+/// Shows one sender's held messages. The access is recorded in the audit log.
 async fn read(request: PageRequest) -> Answer {
     let address = request.param("address");
     let sender = request.form.raw("sender");
@@ -92,7 +92,7 @@ async fn release(request: PageRequest) -> Answer {
     let released = released.and_then(|released| match released.kept {
         0 => Ok(()),
         _ => Err(OpsError::Refused(text!(
-            "some messages cannot be delivered now, and are still held"
+            "some messages cannot be delivered right now and remain held"
         ))),
     });
     after(&request, released, Label("The messages were released.")).await
@@ -108,7 +108,7 @@ async fn discard(request: PageRequest) -> Answer {
     after(&request, discarded.map(drop), Label("The messages were deleted.")).await
 }
 
-/// The sender in the form; none if a button for all senders was pressed.
+/// Returns the selected sender, or `None` if the action applies to all senders.
 fn sender(request: &PageRequest) -> Option<&str> {
     (!request.form.is_set("all")).then(|| request.form.raw("sender"))
 }

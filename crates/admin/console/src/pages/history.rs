@@ -1,4 +1,4 @@
-//! `/history`: past changes of properties, and undo.
+//! `/history`: the property change history, with undo.
 
 use askama::Template;
 use base::aliases::NameKind;
@@ -35,7 +35,6 @@ struct Page {
     paging: Paging,
 }
 
-/// Changes per page.
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {
@@ -47,7 +46,7 @@ async fn page(request: PageRequest) -> Answer {
     let ChangePage { changes: rows, next } = request.call(list).await?;
     let url = |before: &str| address("/history", &[("name", name.as_str()), ("before", before)]);
     Ok(rendered(&Page {
-        frame: request.frame(t("History of changes")).await,
+        frame: request.frame(t("Change history")).await,
         paging: request.paging("before", PAGE, next, url),
         rows,
         name,

@@ -1,4 +1,4 @@
-//! `/hosts/{host}`: the archives of a host's users, and disabling and deleting the host.
+//! `/hosts/{host}`: sets a virtual host's archive limits, and disables, enables or deletes the host.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -39,14 +39,14 @@ struct Page {
     delete_error: Option<String>,
 }
 
-/// An error, by the form that it belongs to.
+/// A form error. The variant identifies the form that displays it.
 enum FormError {
     Archive(StatusCode, String),
     Disable(StatusCode, String),
     Delete(StatusCode, String),
 }
 
-/// Path of a host's page.
+/// Returns the path of a host's page.
 pub(crate) fn path(domain: &str) -> String {
     format!("/hosts/{}", segment(domain))
 }
@@ -55,7 +55,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Sets how long the archives of the host's users keep messages.
+/// Sets the archive retention limits for the host's users.
 async fn limit_archives(request: PageRequest) -> Answer {
     let domain = request.param("host");
     let saved = match read_limits(&request) {
@@ -78,10 +78,10 @@ async fn limit_archives(request: PageRequest) -> Answer {
     }
 }
 
-/// Disables the host.
+/// Disables the host, provided the confirmation box is checked.
 async fn disable(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
-        let why = t("tick the box to confirm that this host should be disabled").to_owned();
+        let why = t("check the box to confirm that this host should be disabled").to_owned();
         return show(
             &request,
             Some(FormError::Disable(StatusCode::UNPROCESSABLE_ENTITY, why)),
@@ -96,7 +96,7 @@ async fn disable(request: PageRequest) -> Answer {
     {
         Ok(()) => Ok(request.done(
             "/hosts",
-            Label("The host is disabled. Its sessions will be closed on all servers within seconds."),
+            Label("The host was disabled. Its sessions will be closed on all nodes within seconds."),
         )),
         Err(error) => {
             show(
@@ -111,7 +111,6 @@ async fn disable(request: PageRequest) -> Answer {
     }
 }
 
-/// Enables the host.
 async fn enable(request: PageRequest) -> Answer {
     request
         .call(EnableHost {
@@ -120,11 +119,11 @@ async fn enable(request: PageRequest) -> Answer {
         .await?;
     Ok(request.done(
         "/hosts",
-        Label("The host is enabled. It will be available on all servers within seconds."),
+        Label("The host was enabled. It will be available on all nodes within seconds."),
     ))
 }
 
-/// Deletes the host, if its name was typed to confirm.
+/// Deletes the host, provided the user typed its domain as confirmation.
 async fn delete(request: PageRequest) -> Answer {
     let domain = request.param("host");
     if request.form.get("domain") != domain {
@@ -138,7 +137,7 @@ async fn delete(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(_) => Ok(request.done("/hosts", Label("The host was deleted with its accounts and groups."))),
+        Ok(_) => Ok(request.done("/hosts", Label("The host was deleted, along with its accounts and groups."))),
         Err(error) => {
             show(
                 &request,
@@ -165,6 +164,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
             host: domain.to_owned(),
         })
         .await?;
+
     let (status, archive_error, disable_error, delete_error) = match wrong {
         None => (StatusCode::OK, None, None, None),
         Some(FormError::Archive(status, why)) => (status, Some(why), None, None),

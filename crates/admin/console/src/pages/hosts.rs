@@ -1,4 +1,4 @@
-//! `/hosts`: the domains served here, and the form for a new one.
+//! `/hosts`: lists and adds virtual hosts.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -31,16 +31,16 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     rows: Vec<Row>,
-    /// Contents of the text field.
+    /// The submitted domain, redisplayed after an error.
     domain: String,
     error: Option<String>,
 }
 
 struct Row {
     info: Host,
-    /// Path of its page.
+    /// Link to the host's page.
     path: String,
-    /// `good`, `warn` or `bad`.
+    /// CSS class for the certificate status: `good`, `warn`, `bad` or `calm`.
     severity: &'static str,
     certificate: String,
 }
@@ -58,7 +58,7 @@ async fn add(request: PageRequest) -> Answer {
     {
         Ok(_) => Ok(request.done(
             "/hosts",
-            Label("The host was added. It will be available on all running servers within seconds."),
+            Label("The host was added. It will be available on all running nodes within seconds."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -70,7 +70,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let now = Timestamp::now();
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Hosts")).await,
+        frame: request.frame(t("Virtual hosts")).await,
         rows: hosts
             .into_iter()
             .map(|info| Row::of(info, &server.certificates, now))
@@ -92,7 +92,7 @@ impl Row {
             None if info.disabled_at.is_some() => ("calm", t("not needed").to_owned()),
             None if !info.domain.is_ascii() => (
                 "warn",
-                t("unknown: names with non-ASCII letters are not checked here").to_owned(),
+                t("unknown: domains with non-ASCII characters are not checked here").to_owned(),
             ),
             None => (
                 "bad",

@@ -1,4 +1,4 @@
-//! `/import`: takes over the data of an Openfire server.
+//! `/import`: migrates data from an Openfire server.
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
@@ -18,7 +18,7 @@ const PATH: &str = "/import";
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get(PATH, ShowImport::NEEDS, page),
-        // An import makes administrators.
+        // An import can create administrators, so it requires re-authentication.
         Route::post(PATH, StartImport::NEEDS, start).with_reauth(),
     ]
 }
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     last: Option<ImportState>,
-    /// Contents of the form.
+    /// The previous import's options, used to prefill the form.
     options: OpenfireOptions,
     error: Option<String>,
 }
@@ -43,7 +43,7 @@ async fn start(request: PageRequest) -> Answer {
         request.call(ShowImport).await?.map(|last| last.request.options),
     );
     let filled = |name: &str| Some(form.get(name)).filter(|value| !value.is_empty());
-    // The page shows an address without its password.
+    // The form shows the database URL with its password redacted. If it was not edited, reuse the original.
     let source = last
         .filter(|last| last.shown_source() == form.get("source"))
         .map(|last| last.source);
@@ -62,6 +62,7 @@ async fn start(request: PageRequest) -> Answer {
         stored_passwords: form.is_set("stored_passwords"),
         no_compliance: form.is_set("no_compliance"),
     };
+
     let started = match form.raw("act") {
         "stop" => request.call(StopImport).await,
         act => {
@@ -82,7 +83,7 @@ async fn start(request: PageRequest) -> Answer {
 async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let last = request.call(ShowImport).await?;
     let page = Page {
-        frame: request.frame(t("Move from Openfire")).await,
+        frame: request.frame(t("Migrate from Openfire")).await,
         options: last
             .as_ref()
             .map(|last| last.request.options.clone())

@@ -1,4 +1,4 @@
-//! The forms for webhooks, feeds, hooks and rules. A field has the name that it has in the REST API.
+//! Form definitions for webhooks, feeds, hooks and rules. Field names match the REST API.
 
 use serde_json::{Map, Value};
 
@@ -7,7 +7,7 @@ use crate::{
     language::{Label, t},
 };
 
-/// A field of a form.
+/// A form field definition.
 pub(super) struct Field {
     name: &'static str,
     label: Label,
@@ -16,18 +16,18 @@ pub(super) struct Field {
 
 enum Input {
     Line,
-    /// A list with one entry on each line, and an explanation.
+    /// A text area with one entry per line, and its help text.
     Lines(Label),
     Number,
     Flag,
     Select(Options),
-    /// A list of which any can be ticked.
+    /// A multiple-choice list.
     Ticks(Options),
 }
 
 type Options = &'static [(&'static str, Label)];
 
-/// A field with its value, for the template.
+/// A field and its current value, ready for the template.
 pub(super) struct Filled {
     pub(super) name: &'static str,
     pub(super) label: Label,
@@ -45,16 +45,16 @@ const fn field(name: &'static str, label: Label, input: Input) -> Field {
 pub(super) const ACTIONS: Options = &[
     ("message", Label("Messages")),
     ("contact_request", Label("Contact requests")),
-    ("room_entry", Label("Entering a room")),
-    ("room_creation", Label("Creating a room")),
+    ("room_entry", Label("Room joins")),
+    ("room_creation", Label("Room creation")),
     ("upload", Label("Uploads")),
     ("login", Label("Logins")),
     ("registration", Label("Registrations")),
 ];
 
 pub(super) const EFFECTS: Options = &[
-    ("refuse", Label("Refuse")),
-    ("mask", Label("Replace the words and links with asterisks")),
+    ("refuse", Label("Reject")),
+    ("mask", Label("Mask matching words and links with asterisks")),
     ("allow", Label("Allow, overriding later rules")),
 ];
 
@@ -62,16 +62,16 @@ const TYPES: Options = &[
     ("account.*", Label("Accounts")),
     ("session.*", Label("Logins and logouts")),
     ("message.sent", Label("All messages between users")),
-    ("message.offline", Label("Messages for users who are offline")),
+    ("message.offline", Label("Messages to offline users")),
     ("room.*", Label("Chat rooms and their messages")),
     ("report.*", Label("Reports")),
     ("file.*", Label("Files")),
     ("operation.*", Label("Administrator actions")),
-    ("cluster.*", Label("Cluster members")),
-    ("server.*", Label("Server starts")),
+    ("cluster.*", Label("Cluster membership")),
+    ("server.*", Label("Node startups")),
 ];
 
-pub(super) const ADDRESS: &[Field] = &[field("url", Label("Program URL"), Input::Line)];
+pub(super) const ADDRESS: &[Field] = &[field("url", Label("Endpoint URL"), Input::Line)];
 
 pub(super) const SUBSCRIPTION: &[Field] = &[
     field("types", Label("Events"), Input::Ticks(TYPES)),
@@ -82,7 +82,7 @@ pub(super) const SUBSCRIPTION: &[Field] = &[
     ),
     field(
         "texts",
-        Label("Include message text (only owners can allow this)"),
+        Label("Include message bodies (only owners can enable this)"),
         Input::Flag,
     ),
 ];
@@ -98,14 +98,14 @@ pub(super) const CONDITIONS: &[Field] = &[
         "from",
         Label("Sender"),
         Input::Lines(Label(
-            "One per line: an address, a domain, group:NAME@HOST, local or remote. Start a line with ! to exclude \
-             it. Leave empty for anybody.",
+            "One per line: a JID, a domain, group:NAME@HOST, local or remote. Start a line with ! to exclude it. \
+             Leave empty to match any sender.",
         )),
     ),
     field(
         "to",
         Label("Recipient or room"),
-        Input::Lines(Label("Same format as for the sender. Leave empty for any.")),
+        Input::Lines(Label("Same format as the sender field. Leave empty to match any recipient.")),
     ),
     field(
         "words",
@@ -135,20 +135,20 @@ pub(super) const HOOK: &[Field] = &[
     field("timeout_ms", Label("Timeout (milliseconds)"), Input::Number),
     field(
         "on_failure",
-        Label("If no valid answer arrives in time"),
-        Input::Select(&[("allow", Label("Allow")), ("refuse", Label("Refuse"))]),
+        Label("On timeout or invalid response"),
+        Input::Select(&[("allow", Label("Allow")), ("refuse", Label("Reject"))]),
     ),
-    field("paused", Label("Paused (the program is not called)"), Input::Flag),
+    field("paused", Label("Paused (the endpoint is not called)"), Input::Flag),
 ];
 
 pub(super) const RULE: &[Field] = &[
     field("effect", Label("Effect"), Input::Select(EFFECTS)),
-    field("text", Label("Explanation shown to refused users"), Input::Line),
+    field("text", Label("Rejection message shown to users"), Input::Line),
     field("order", Label("Order (lowest number first)"), Input::Number),
-    field("only_count", Label("Only count the hits"), Input::Flag),
+    field("only_count", Label("Count hits without enforcing"), Input::Flag),
 ];
 
-/// The values of a submitted form. A number that cannot be read stays a text.
+/// Converts a submitted form to JSON. An unparsable number stays a string so that it can be redisplayed.
 pub(super) fn read<'a>(fields: impl Iterator<Item = &'a Field>, form: &Fields) -> Map<String, Value> {
     let value = |&Field { name, ref input, .. }: &Field| match input {
         Input::Line | Input::Select(_) => form.get(name).into(),
@@ -164,12 +164,12 @@ pub(super) fn read<'a>(fields: impl Iterator<Item = &'a Field>, form: &Fields) -
 }
 
 impl Field {
-    /// Its name, if it needs a number and these values have none for it.
+    /// Returns the field's name if it is numeric and `values` has no valid number for it.
     pub(super) fn lacking_number(&self, values: &Value) -> Option<&'static str> {
         (matches!(self.input, Input::Number) && !values[self.name].is_number()).then_some(self.name)
     }
 
-    /// The field with its value among these.
+    /// Pairs the field with its entry in `values`.
     pub(super) fn fill(&self, values: &Value) -> Filled {
         let texts: Vec<String> = match &values[self.name] {
             Value::Array(list) => list.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
@@ -196,7 +196,7 @@ impl Field {
     }
 }
 
-/// The options, and behind them the values that only the REST API can set.
+/// Returns the standard options, followed by any selected values that only the REST API can set.
 fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
     let offered = options
         .iter()
@@ -216,7 +216,7 @@ fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
         .collect()
 }
 
-/// The label of an option.
+/// Returns an option's label, falling back to its raw value.
 pub(super) fn label_of(options: Options, value: &str) -> String {
     let found = options.iter().find(|(known, _)| *known == value);
     found.map_or_else(|| value.to_owned(), |(_, label)| label.to_string())

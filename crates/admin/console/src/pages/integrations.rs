@@ -1,4 +1,4 @@
-//! `/integrations`: webhooks, feeds, hooks and rules. Each kind has a tab with its list and its form.
+//! `/integrations`: webhooks, feeds, hooks and rules. Each kind has its own tab with a list and a form.
 
 use askama::Template;
 use i18n::text;
@@ -25,7 +25,7 @@ use crate::{
     routes::Route,
 };
 
-/// Entries of a list that a row shows.
+/// Maximum number of list entries shown in a table row.
 const SHOWN_MAX: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,16 +52,16 @@ struct Page {
     frame: Frame,
     kind: Kind,
     rows: Vec<Row>,
-    /// A new key for signatures, with the name of its webhook or hook. It is shown only now.
+    /// The name and newly generated signing key of a webhook or hook. The key is shown only once.
     created: Option<(String, String)>,
-    /// Whether the form changes one that exists.
+    /// Whether the form edits an existing integration.
     is_change: bool,
     name: String,
-    /// The hosts to choose from, and the chosen one.
     hosts: Vec<String>,
     host: String,
     fields: Vec<Filled>,
     error: Option<String>,
+    /// Name of the field that failed validation, or empty.
     wrong_field: &'static str,
 }
 
@@ -69,12 +69,12 @@ struct Row {
     name: String,
     host: Option<String>,
     may_change: bool,
-    /// Its settings in words.
+    /// A summary of the settings, one line per entry.
     about: Vec<String>,
-    /// `good`, `warn` or `bad`, and its state in words.
+    /// CSS class for the status dot: `good`, `warn` or `bad`.
     severity: &'static str,
     state: Vec<String>,
-    /// Its settings for the form.
+    /// The settings as JSON, used to prefill the edit form.
     values: Value,
 }
 
@@ -97,14 +97,14 @@ impl Kind {
         }
     }
 
-    /// Title of the page, its explanation, its text without entries, and the heading of the form.
+    /// Returns the page title, description, empty-state message and form heading.
     fn texts(self) -> [Label; 4] {
         match self {
             Self::Webhook => [
                 Label("Webhooks"),
                 Label(
-                    "A webhook sends events to a program, signed and in order. Events are queued while the program \
-                     is unreachable.",
+                    "A webhook delivers signed events to an HTTP endpoint, in order. Events are queued while the \
+                     endpoint is unreachable.",
                 ),
                 Label("There are no webhooks."),
                 Label("Add a webhook"),
@@ -112,7 +112,7 @@ impl Kind {
             Self::Feed => [
                 Label("Feeds"),
                 Label(
-                    "A feed stores events for a program to fetch. The program’s token needs the scope \
+                    "A feed stores events for an API client to fetch. The client’s token needs the scope \
                      events:NAME.",
                 ),
                 Label("There are no feeds."),
@@ -121,8 +121,8 @@ impl Kind {
             Self::Hook => [
                 Label("Hooks"),
                 Label(
-                    "A hook asks a program before an action takes place. The program can allow the action, refuse \
-                     it, or change the message.",
+                    "A hook calls an HTTP endpoint before an action takes place. The endpoint can allow the \
+                     action, reject it, or modify the message.",
                 ),
                 Label("There are no hooks."),
                 Label("Add a hook"),
@@ -130,7 +130,8 @@ impl Kind {
             Self::Rule => [
                 Label("Rules"),
                 Label(
-                    "Rules say who may do what, and which words and links are allowed. They cannot read encrypted messages.",
+                    "Rules control who can do what, and which words and links are allowed. They cannot inspect \
+                     encrypted messages.",
                 ),
                 Label("There are no rules."),
                 Label("Add a rule"),
@@ -161,14 +162,15 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Saves one, removes it, or sends its events again. The response itself shows a new key, which no page shows again.
+/// Saves or removes an integration, or resends its events. If saving generates a signing key, renders the page instead
+/// of redirecting, because the key is shown only once.
 async fn change(request: PageRequest) -> Answer {
     let (kind, name) = (Kind::of(&request), request.form.get("name"));
     let (outcome, notice) = match request.form.raw("act") {
         "remove" => (remove(&request, kind, name).await, Label("The entry was removed.")),
         "resend" => (
             resend(&request, kind, name).await,
-            Label("Delivery continues with the events from that time on."),
+            Label("Event delivery will resume from the specified time."),
         ),
         _ => match save(&request, kind).await {
             Ok(SavedIntegration { secret: Some(secret) }) => return show(&request, Some((name, secret)), None).await,
@@ -221,9 +223,10 @@ async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, Ops
     if !request.form.is_set("is_change") && rows(request, kind).await?.iter().any(|row| values["name"] == row.name) {
         return Err(OpsError::Invalid {
             field: "name",
-            why: text!("This name is in use. Choose another one."),
+            why: text!("This name is already in use. Choose a different one."),
         });
     }
+
     match kind {
         Kind::Webhook => set::<SetWebhook>(request, values).await,
         Kind::Feed => set::<SetFeed>(request, values).await,
@@ -252,6 +255,7 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: O
         Some(row) => row.values.clone(),
         None => json!({ "batch": default_batch(), "timeout_ms": default_timeout(), "order": default_order() }),
     };
+
     let text = |name: &str| values[name].as_str().unwrap_or_default().to_owned();
     let page = Page {
         frame: request.frame(kind.texts()[0].translate()).await,
@@ -313,9 +317,9 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
             rows!(rules, |it| {
                 let effect = forms::label_of(forms::EFFECTS, json!(it.settings.effect).as_str().unwrap_or_default());
                 let (severity, mode) = if it.settings.only_count {
-                    ("warn", t("counting only"))
+                    ("warn", t("count only"))
                 } else {
-                    ("good", t("in force"))
+                    ("good", t("enforced"))
                 };
                 let state = vec![mode.to_owned(), t1("Hits: {0}", it.state.hits)];
                 (
@@ -331,7 +335,7 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
     })
 }
 
-/// The first entries of a list. `None` if it is empty.
+/// Joins the first `SHOWN_MAX` entries, with an ellipsis if there are more. Returns `None` for an empty list.
 fn some_of(list: &[String]) -> Option<String> {
     let more = if list.len() > SHOWN_MAX { ", …" } else { "" };
     (!list.is_empty()).then(|| format!("{}{more}", list[..list.len().min(SHOWN_MAX)].join(", ")))
@@ -339,7 +343,7 @@ fn some_of(list: &[String]) -> Option<String> {
 
 fn events(subscription: &Subscription) -> Vec<String> {
     let about = some_of(&subscription.addresses).map(|list| t1("About: {0}", list));
-    let texts = subscription.texts.then(|| t("Includes message text").to_owned());
+    let texts = subscription.texts.then(|| t("Includes message bodies").to_owned());
     [Some(t1("Events: {0}", subscription.types.join(", "))), about, texts]
         .into_iter()
         .flatten()
@@ -366,7 +370,8 @@ fn cases(it: &Conditions) -> Vec<String> {
     lines.into_iter().flatten().collect()
 }
 
-/// The state of a webhook or a feed. A position is stored once a second, so a shorter delay says nothing.
+/// Returns the severity and status lines for a webhook or feed. Brief lag is ignored, because the delivery position is
+/// persisted only once per second.
 fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let delay = state
         .waiting_since
@@ -380,6 +385,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
         ),
         None => t("up to date").to_owned(),
     };
+
     let lines = [
         disabled_notice(state),
         is_paused.then(|| t("paused").to_owned()),
@@ -398,7 +404,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
     (severity, lines.into_iter().flatten().collect())
 }
 
-/// The state of a hook.
+/// Returns the severity and status lines for a hook.
 fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let is_failing = state
         .failed_at
@@ -423,7 +429,7 @@ fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<St
 fn disabled_notice(state: &IntegrationState) -> Option<String> {
     state
         .is_disabled
-        .then(|| t("Disabled because its creator’s access has ended. Save it to enable it again.").to_owned())
+        .then(|| t("Disabled because its creator no longer has access. Save it to re-enable it.").to_owned())
 }
 
 fn last_failure(state: &IntegrationState) -> Option<String> {

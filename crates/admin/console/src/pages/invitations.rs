@@ -1,4 +1,4 @@
-//! `/invitations`: links with which people create an account, and links for new passwords.
+//! `/invitations`: account invitations and password reset links.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -63,13 +63,13 @@ struct Row {
     purpose: String,
 }
 
-/// A new link. It is shown only once.
+/// A newly created link and its QR code, which are shown only once.
 pub(super) struct NewLink {
     pub(super) links: CreatedInvitation,
     pub(super) picture: Option<Picture>,
 }
 
-/// Fields of the form as they were sent.
+/// Submitted or default values for the invitation form.
 struct InvitationForm {
     name: String,
     full_name: String,
@@ -80,21 +80,20 @@ struct InvitationForm {
     days: String,
 }
 
-/// Result of a form.
+/// The result of a form submission.
 enum Outcome {
     Nothing,
     Made(CreatedInvitation),
     Failed(OpsError),
 }
 
-/// Invitations per page.
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, Outcome::Nothing).await
 }
 
-/// Makes an invitation. The response itself shows the link: there is no redirect, because the link is not stored.
+/// Creates an invitation. Renders the page instead of redirecting, because the link is not stored.
 async fn make(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
@@ -106,7 +105,7 @@ async fn make(request: PageRequest) -> Answer {
         email: form.get("email"),
         contact: form.get("contact"),
         groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).collect(),
-        // The error for 0 says which numbers are allowed.
+        // Map unparsable input to 0, which the operation rejects with a message that states the valid range.
         uses: Some(form.get("uses").parse().unwrap_or(0)),
         days: Some(form.get("days").parse().unwrap_or(0)),
     };
@@ -131,7 +130,7 @@ async fn revoke(request: PageRequest) -> Answer {
     }
 }
 
-/// Makes a link with which the user of an account sets a new password.
+/// Creates a password reset link for an account.
 async fn make_password_link(request: PageRequest) -> Answer {
     let jid = request.param("address");
     let links = request
@@ -141,7 +140,7 @@ async fn make_password_link(request: PageRequest) -> Answer {
         })
         .await?;
     Ok(rendered(&PasswordLinkPage {
-        frame: request.frame(t("Link for a new password")).await,
+        frame: request.frame(t("Password reset link")).await,
         jid: jid.to_owned(),
         made: Some(links.into()),
     }))
@@ -158,6 +157,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
             page: request.page("before", PAGE),
         })
         .await?;
+
     let (mut made, mut error, mut form) = (None, None, InvitationForm::of(request));
     let mut status = StatusCode::OK;
     match outcome {
@@ -173,6 +173,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
             error = Some(translate_message(&failed));
         }
     }
+
     let page = Page {
         frame: request.frame(t("Invitations")).await,
         hosts,

@@ -1,4 +1,4 @@
-//! `/jobs`: the regular work of the servers, each job with its last result.
+//! `/jobs`: scheduled jobs and their latest results.
 
 use askama::Template;
 use i18n::Text;
@@ -43,10 +43,11 @@ impl Page {
 async fn page(request: PageRequest) -> Answer {
     let list = request.call(ListJobs {}).await?;
     let mut jobs = list.jobs;
+    // List failed jobs first.
     jobs.sort_by_key(|job| !job.last.as_ref().is_some_and(|last| last.has_failed));
     let clock = request.call(ShowClock {}).await?;
     Ok(rendered(&Page {
-        frame: request.frame(t("Jobs")).await,
+        frame: request.frame(t("Scheduled jobs")).await,
         jobs,
         incomplete: list.node_names.incomplete_note(&list.unreachable_nodes),
         node_names: list.node_names,
@@ -57,5 +58,5 @@ async fn page(request: PageRequest) -> Answer {
 async fn confirm_date(request: PageRequest) -> Answer {
     let date = request.form.raw("date").to_owned();
     request.call(ConfirmClock { date }).await?;
-    Ok(request.done("/jobs", Label("The date is confirmed.")))
+    Ok(request.done("/jobs", Label("The date was confirmed.")))
 }

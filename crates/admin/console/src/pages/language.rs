@@ -1,4 +1,4 @@
-//! `/language`: selection of the language, at the bottom of every page.
+//! `/language`: handles the language selector in every page's footer.
 
 use axum::{
     extract::{Request, State},
@@ -9,7 +9,7 @@ use axum::{
 use super::login::safe_path;
 use crate::{Channel, auth, language};
 
-/// Stores the language in a cookie, and returns to the previous page. An unknown language changes nothing.
+/// Stores the language in a cookie and redirects back to the previous page. Unsupported languages are ignored.
 pub(crate) async fn choose(State(channel): State<Channel>, request: Request) -> Response {
     let form = match auth::read_form(request).await {
         Ok((_, form)) => form,

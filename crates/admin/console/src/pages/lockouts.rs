@@ -1,4 +1,4 @@
-//! `/lockouts`: addresses that are blocked or delayed after failed logins.
+//! `/lockouts`: IP addresses that are blocked or throttled after failed logins.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     rows: Vec<Lockout>,
-    /// Number of addresses that are not in `rows`.
+    /// Number of lockouts omitted from `rows`.
     more: u64,
     error: Option<String>,
 }
@@ -36,7 +36,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Lets an address log in again.
+/// Lifts the lockout on an IP address.
 async fn clear(request: PageRequest) -> Answer {
     let address = request.form.get("address");
     match request
@@ -45,7 +45,7 @@ async fn clear(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/lockouts", Label("Logins from this address are allowed again."))),
+        Ok(()) => Ok(request.done("/lockouts", Label("Logins from this IP address are allowed again."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -62,7 +62,7 @@ async fn show(request: &PageRequest, error: Option<OpsError>) -> Answer {
     Ok((status, rendered(&page)).into_response())
 }
 
-/// Kind of the logins from an address.
+/// Returns the name of the interface that a lockout applies to.
 fn kind(info: &Lockout) -> &'static str {
     match info.login {
         LockoutKind::Xmpp => t("chat"),

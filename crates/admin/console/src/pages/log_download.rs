@@ -1,4 +1,4 @@
-//! `/logs/download`: the logs as a text file, with the same search as the page.
+//! `/logs/download`: exports logs as a text file, using the same filters as the log viewer.
 
 use std::time::{Duration, Instant};
 
@@ -27,9 +27,9 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/logs/download", ReadLogs::NEEDS, file)]
 }
 
-/// Maximum size of the file. It has the latest lines.
+/// Once the file reaches this size, older lines are omitted.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Maximum time for reading the log. It is shorter than the timeout of a request.
+/// Time budget for reading logs. Must be shorter than the request timeout.
 const READING_TIME_MAX: Duration = Duration::from_secs(10);
 
 async fn file(request: PageRequest) -> Answer {
@@ -45,7 +45,8 @@ async fn file(request: PageRequest) -> Answer {
     Ok((head, read(&request, search).await?).into_response())
 }
 
-/// Reads the logs backwards, page by page. Returns the lines in their order, after notes about those that are missing.
+/// Pages backward through the logs and returns the lines in chronological order, preceded by notes about any that are
+/// missing.
 async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Refusal> {
     let (began, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
     let mut missing: Vec<String> = Vec::new();
@@ -59,6 +60,7 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Ref
         if pages.is_empty() && !missing.is_empty() && log.answers().next().is_none() {
             return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, &missing.join("; ")));
         }
+
         let text: String = log.lines.iter().map(written).collect();
         bytes += text.len();
         pages.push(text);
@@ -66,16 +68,17 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Ref
         search.before = before;
         if bytes >= BYTES_MAX || began.elapsed() >= READING_TIME_MAX {
             let size = format::bytes(&(bytes as u64));
-            pages.push(t1("Older lines are left out because this file has reached {0}.", size) + "\n");
+            pages.push(t1("Older lines were omitted because this file reached {0}.", size) + "\n");
             break;
         }
     }
+
     pages.extend(missing.into_iter().map(|note| note + "\n"));
     pages.reverse();
     Ok(pages.concat())
 }
 
-/// A line as the server writes it, with the server's name after the time.
+/// Formats a line as in the native log output, with the node name inserted after the timestamp.
 fn written(ServerLine { server, line }: &ServerLine) -> String {
     let LogLine {
         at,
@@ -84,7 +87,7 @@ fn written(ServerLine { server, line }: &ServerLine) -> String {
         text,
         ..
     } = line;
-    // A line without a time is no event, but for example the message of a panic.
+    // Lines without a timestamp are raw output, such as panic messages, rather than log events.
     if *at == Timestamp::UNIX_EPOCH {
         return format!("{server} {text}\n");
     }
@@ -92,7 +95,8 @@ fn written(ServerLine { server, line }: &ServerLine) -> String {
     format!("{} {server} {level:>5} {target}: {text}\n", format::exact_time(*at))
 }
 
-/// Header for a file name with the name of the server. Other characters than letters, digits and `.-_` are replaced.
+/// Builds a `Content-Disposition` value whose filename includes the node name. Any character other than ASCII letters,
+/// digits and `.-_` is replaced.
 fn disposition(server: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
     let name = server.replace(|letter: char| !is_plain(letter), "_");

@@ -1,4 +1,4 @@
-//! `/login`, `/sign-on`, `/logout`.
+//! `/login`, `/sign-on` and `/logout`: console login by password or single sign-on (SSO), and logout.
 
 use std::time::Duration;
 
@@ -36,13 +36,13 @@ struct Page<'a> {
     form_token: &'a str,
     address: &'a str,
     next: &'a str,
-    /// Fields of a form whose login had ended.
+    /// Hidden fields that preserve a form submitted after the login expired.
     kept: Vec<(String, String)>,
     providers: Vec<Link>,
     error: Option<String>,
 }
 
-/// The login form. Redirects to the setup while there is no administrator.
+/// Shows the login form, or redirects to setup if there is no administrator yet.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     if console.setup.is_open().await.unwrap_or(false) {
         return Redirect::to("/setup").into_response();
@@ -51,24 +51,24 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     show(&console, request.headers(), &query, StatusCode::OK, None)
 }
 
-/// Answers a form whose login has ended: shows the login form, which keeps what was typed.
+/// Responds to a form submitted after the login expired with a login form that preserves the input.
 pub(crate) async fn keep_form(console: &Console, request: Request) -> Response {
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
         Err(response) => return response,
     };
     let Some(kept) = KeptForm::of(&parts, &form) else {
-        let why = t("You are no longer logged in. Nothing was changed.");
+        let why = t("You are no longer logged in. No changes were made.");
         return PlainError(StatusCode::UNAUTHORIZED, why).into_response();
     };
     let login = Fields::from(kept.hidden());
     show(console, &parts.headers, &login, StatusCode::UNAUTHORIZED, None)
 }
 
-/// Checks address and password. A previous login of this browser ends.
+/// Verifies the JID and password. A successful login replaces this browser's previous one.
 pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> Response {
     let Some(client) = request_checks::client(&request) else {
-        return PlainError(StatusCode::FORBIDDEN, t("The address of this client is unknown.")).into_response();
+        return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
@@ -79,13 +79,14 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         let why = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(why));
     }
+
     let password = Password::new(form.raw("password").to_owned());
     let logins = console.services.subsystem::<Logins>();
     let step = logins.log_in(form.raw("address"), &password, client).await;
     continue_login(&console, headers, step, &form).await
 }
 
-/// Leads to a provider. With `confirm`, the administrator has to prove their identity there again.
+/// Redirects to the identity provider. The `confirm` parameter forces re-authentication there.
 pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Response {
     let query = Fields::parse(parts.uri.query().unwrap_or_default().as_bytes());
     let max_age = if query.is_set("confirm") {
@@ -96,7 +97,7 @@ pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Res
     site(&console, &parts).begin(&query, Some(max_age)).await
 }
 
-/// Logs in somebody who comes back from a provider.
+/// Handles the callback from the identity provider and logs the administrator in.
 pub(crate) async fn signed_on(State(console): State<Console>, parts: Parts) -> Response {
     let arrival = match site(&console, &parts).finish(&parts).await {
         Ok(arrival) => arrival,
@@ -123,7 +124,7 @@ fn site<'a>(console: &'a Console, parts: &Parts) -> Site<'a> {
     }
 }
 
-/// Finishes a login, asks for the code, or shows the error.
+/// Completes the login, prompts for a 2FA code, or shows the error, depending on `step`.
 async fn continue_login(
     console: &Console,
     headers: &HeaderMap,
@@ -137,7 +138,7 @@ async fn continue_login(
         }
         Ok(LoginStep::Code(token)) => {
             let response = match KeptForm::read(form) {
-                // A redirect would lose the kept form.
+                // A redirect would lose the preserved form.
                 Some(_) => super::code::show(console, headers, form, StatusCode::OK, None),
                 None => {
                     let url = address("/login/code", &[("next", safe_path(form.raw("next")))]);
@@ -156,14 +157,15 @@ async fn continue_login(
     }
 }
 
-/// Sets the cookie of the new login, and ends the previous one. Continues with the page or the form that needed a login.
+/// Sets the new login cookie, invalidates the previous login, and resumes the page or form that required logging in.
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
     if let Some(before) = cookies::login(headers, channel).filter(|before| before != token)
         && let Err(error) = console.services.subsystem::<Logins>().forget(&before).await
     {
-        tracing::warn!(%error, "could not end the previous login; it stays valid until it expires");
+        tracing::warn!(%error, "failed to invalidate the previous login; it remains valid until it expires");
     }
+
     let mut response = match KeptForm::read(form) {
         Some(kept) => kept.ask(StatusCode::OK, token),
         None => Redirect::to(safe_path(form.raw("next"))).into_response(),
@@ -175,7 +177,7 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
     response
 }
 
-/// Ends the login.
+/// Invalidates the login and clears its cookie.
 async fn log_out(request: PageRequest) -> Answer {
     let ended: Result<(), OpsError> = request
         .services()
@@ -217,12 +219,12 @@ fn show(
     response
 }
 
-/// Path of the login form that leads back to the current page.
+/// Returns a login URL that redirects back to the current page.
 pub(crate) fn path_back() -> String {
     address("/login", &[("next", &language::return_path())])
 }
 
-/// The path to open after login. Anything that could lead to another site becomes `/`.
+/// Guards against open redirects by returning `next` only if it is a plain local path, and `/` otherwise.
 pub(crate) fn safe_path(next: &str) -> &str {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%?=&+@,".contains(&byte);
     let is_path = next.starts_with('/') && !next.contains("//") && next.bytes().all(is_plain);

@@ -1,5 +1,5 @@
-//! `/logs`: the logs of all servers or of one, and their log levels. The latest lines have live updates; older ones are on
-//! their own pages.
+//! `/logs`: the log viewer and log level controls, for one node or all of them. The latest lines update live; older
+//! ones are paginated.
 
 use std::time::Duration;
 
@@ -38,14 +38,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "logs.html")]
 struct Page {
     frame: Frame,
-    /// All servers that can be selected.
+    /// The nodes offered in the selector.
     servers: Vec<ServerLog>,
-    /// Link name of the selected server; empty: all.
+    /// Link name of the selected node, or empty for all nodes.
     selected: String,
-    /// Link name of the server in the form for changing a level.
+    /// Link name of the node preselected in the log level form.
     switched: String,
     search: LogFilter,
-    /// Whether the page shows the latest lines, which are updated.
+    /// Whether the page is tailing the latest lines.
     is_live: bool,
     levels: [LogLevel; 5],
     targets: &'static [&'static str],
@@ -54,14 +54,14 @@ struct Page {
     levels_view: Levels,
     /// Maximum number of lines shown.
     shown: u32,
+    /// Number of lines that a node buffers in memory.
     remembers: u64,
-    /// Size of the log files; `None` if there is none.
+    /// Combined size of the log files, or `None` if no node logs to a file.
     file_bytes: Option<u64>,
     links: Links,
     minutes_max: u32,
-    /// An error in the search fields.
     filter_error: Option<String>,
-    /// Contents of the form for changing a level, and its error.
+    /// The module entered in the log level form.
     part: String,
     minutes: String,
     error: Option<String>,
@@ -76,32 +76,33 @@ struct Links {
     download: String,
 }
 
-/// Lines of the log, oldest first.
+/// Log lines, oldest first.
 #[derive(Template)]
 #[template(path = "log_lines.html")]
 struct Lines {
     lines: Vec<ServerLine>,
-    /// Whether to show the date of each line, too.
+    /// Whether timestamps include the date.
     has_dates: bool,
-    /// Whether to show the server of each line: there are several.
+    /// Whether to label each line with its node, which is needed when there are several.
     has_servers: bool,
     /// Number of lines skipped before these.
     missed: u64,
 }
 
-/// The servers that did not answer.
+/// The nodes that did not respond.
 #[derive(Template)]
 #[template(path = "log_missing.html")]
 struct Missing {
     servers: Vec<MissingLog>,
 }
 
-/// The log levels of the servers.
+/// The nodes' configured and temporary log levels.
 #[derive(Template)]
 #[template(path = "log_levels.html")]
 struct Levels {
-    /// Each configured filter, with the names of the servers that have it.
+    /// Each distinct configured filter, with the names of the nodes that use it.
     configured: Vec<(String, Vec<String>)>,
+    /// Temporary overrides.
     switched: Vec<LevelRow>,
     has_servers: bool,
     may_switch: bool,
@@ -112,17 +113,17 @@ struct LevelRow {
     server: String,
     link_name: String,
     info: SwitchedLevel,
+    /// Time remaining until the override expires.
     left: String,
 }
 
-/// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(700);
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Changes the log level of a part of a server for a limited time.
+/// Temporarily overrides a module's log level on one node.
 async fn switch(request: PageRequest) -> Answer {
     let form = &request.form;
     let node = match form.raw("node") {
@@ -135,6 +136,7 @@ async fn switch(request: PageRequest) -> Answer {
         name => name.to_owned(),
     };
     let server = request.call(FindNode { node }).await?;
+
     let level = match form.raw("level") {
         "as-configured" => Ok(None),
         name => name.parse::<LogLevel>().map_err(OpsError::Field).map(Some),
@@ -152,6 +154,7 @@ async fn switch(request: PageRequest) -> Answer {
         }
         Err(error) => Err(error),
     };
+
     match switched {
         Ok(()) => {
             let page = address("/logs", &[("node", &server.link_name)]);
@@ -169,7 +172,7 @@ async fn switch(request: PageRequest) -> Answer {
 
 async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
     let (mut search, filter_error) = parse_search(&request.query);
-    // After an error in the form, the server of the form is shown.
+    // After a form error, show the node that the form targeted.
     if wrong.is_some() {
         request.form.raw("node").clone_into(&mut search.node);
     }
@@ -179,6 +182,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         (None, Some(_)) => StatusCode::BAD_REQUEST,
         (None, None) => StatusCode::OK,
     };
+
     let is_live = search.before.is_empty() && !search.filter.is_file;
     let asked = log
         .servers
@@ -190,6 +194,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         .find(|server| Some(server.node) == request.services().clustering.node());
     let link_name = |server: Option<&ServerLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
     let (selected, switched) = (link_name(asked), link_name(asked.or(here)));
+
     let page = Page {
         frame: request.frame(t("Logs")).await,
         levels_view: Levels::of(request, &log),
@@ -243,7 +248,7 @@ impl Links {
     }
 }
 
-/// Parses the search fields, with an error for an unknown level.
+/// Parses the search filters. Also returns an error message if the level is unknown.
 pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     let (level, error) = match query.raw("level") {
         "" => (None, None),
@@ -268,7 +273,7 @@ pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     (search, error)
 }
 
-/// One browser's page as last sent.
+/// Live update state for one browser: the log position and the HTML last sent.
 struct Live {
     search: ReadLogs,
     levels: String,
@@ -295,12 +300,13 @@ impl Source for Live {
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         let log = match request.call(self.search.clone()).await {
             Ok(log) => log,
-            // The selected server has stopped. Its name finds it again after a restart.
+            // The selected node has stopped. Keep polling, since its name resolves again after a restart.
             Err(error) => {
                 let servers = vec![MissingLog::of(&self.search.node, &error)];
                 return updates.put("missing", &Missing { servers }, &mut self.missing);
             }
         };
+
         updates.put("levels", &Levels::of(request, &log), &mut self.levels);
         updates.put("missing", &Missing { servers: log.missing() }, &mut self.missing);
         self.search.after = log.last.clone();

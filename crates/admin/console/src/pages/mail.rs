@@ -1,4 +1,4 @@
-//! Forms that send mail: a test of the settings, and links for new passwords.
+//! Actions that send email: test messages and password reset links.
 
 use ops::{
     Operation as _,
@@ -33,7 +33,7 @@ async fn test(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/settings/mail", Label("The mail server has taken the test mail."))),
+        Ok(()) => Ok(request.done("/settings/mail", Label("The mail server accepted the test email."))),
         Err(error) => settings_topic::mail_test_failed(&request, error).await,
     }
 }
@@ -46,5 +46,5 @@ async fn send_password_link(request: PageRequest) -> Answer {
             days: Some(PASSWORD_LINK_DAYS),
         })
         .await?;
-    Ok(request.done(&account::path(jid), Label("The link was sent by mail.")))
+    Ok(request.done(&account::path(jid), Label("The link was sent by email.")))
 }

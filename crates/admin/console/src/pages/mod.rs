@@ -1,4 +1,4 @@
-//! The pages, one file each.
+//! Console pages, one module each.
 
 pub(crate) mod abuse;
 pub(crate) mod account;

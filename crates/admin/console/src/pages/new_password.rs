@@ -1,4 +1,4 @@
-//! New passwords of users: typed by the administrator, or generated.
+//! Shared handling for forms in which an administrator enters or generates a user's password.
 
 use askama::Template;
 use ops::accounts::Password;
@@ -12,7 +12,7 @@ use crate::{
     page_request::{Answer, PageRequest},
 };
 
-/// The page with a generated password. It is shown only once.
+/// Displays a generated password. It cannot be shown again.
 #[derive(Template)]
 #[template(path = "generated_password.html")]
 struct Page<'a> {
@@ -21,12 +21,12 @@ struct Page<'a> {
     password: &'a str,
 }
 
-/// Whether the button for a generated password was pressed.
+/// Returns whether the form was submitted with the generate button.
 fn is_generated(form: &Fields) -> bool {
     form.is_set("generate")
 }
 
-/// The new password of a form: the typed one, or a generated one.
+/// Returns the submitted password, or generates one if requested.
 pub(super) fn read(form: &Fields) -> Password {
     if is_generated(form) {
         return Password::generate();
@@ -34,7 +34,7 @@ pub(super) fn read(form: &Fields) -> Password {
     Password::new(form.raw("password").to_owned())
 }
 
-/// Answers after the password was set. The response itself shows a generated password: there is no redirect, because it
+/// Responds after a password has been set. A generated password is rendered directly instead of redirecting, because it
 /// is not stored.
 pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> Answer {
     if !is_generated(&request.form) {

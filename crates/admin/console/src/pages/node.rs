@@ -1,4 +1,4 @@
-//! `/cluster/nodes/{node}`: one server, with its metrics and caches.
+//! `/cluster/nodes/{node}`: a node's status, metrics and caches.
 
 use std::time::Duration;
 
@@ -50,27 +50,29 @@ struct Page {
     range: Range,
     charts: Charts,
     caches: Vec<CacheRow>,
-    /// Reason why the caches are unknown.
+    /// The error to show if the caches could not be loaded.
     unknown: Option<String>,
     error: Option<String>,
 }
 
-/// Basic data of the server.
+/// The node's summary card.
 #[derive(Template)]
 #[template(path = "node_info.html")]
 struct Facts {
     node: Node,
     is_here: bool,
-    /// State as text, and its severity: `good`, `warn`, `bad` or `calm`.
     state: String,
+    /// `good`, `warn`, `bad` or `calm`.
     severity: &'static str,
+    /// Formatted uptime.
     up: String,
+    /// Link to the node's log.
     log: String,
-    /// Its report, if it answered.
+    /// `None` if the node did not respond.
     report: Option<NodeReport>,
 }
 
-/// Actions that an owner can take on the server now.
+/// The actions currently available to an owner for this node.
 #[derive(Template)]
 #[template(path = "node_actions.html")]
 struct Actions {
@@ -84,32 +86,32 @@ struct Actions {
 
 pub(super) struct CacheRow {
     pub(super) info: CacheInfo,
-    /// Path of the page with its entries.
+    /// Link to the cache's entries.
     pub(super) path: String,
+    /// Formatted entry and size limits.
     pub(super) bound: String,
     /// Percentage of lookups that found an entry.
     pub(super) hit_rate: Option<u64>,
 }
 
-/// Current state of the server.
+/// The live-updated parts of the page at one point in time.
 struct Snapshot {
     facts: Facts,
     actions: Actions,
     now: Charts,
 }
 
-/// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// Updates between two of the charts of stored metrics: one minute.
+/// Charts of stored metrics are redrawn once per this many refreshes, or once a minute.
 const REFRESHES_PER_STORED_CHART: u32 = 30;
-/// The range of the metrics that a server has in its memory.
+/// The time range served from the node's in-memory samples.
 const LIVE: Range = Range {
     key: "live",
     label: Label("Live##charts"),
     span: Duration::from_mins(3),
 };
 
-/// An address with a number leads to the one with the name, which stays the same when the server restarts.
+/// Shows the node. URLs with a node ID redirect to the node's name, which is stable across restarts.
 async fn page(request: PageRequest) -> Answer {
     let found = request.call(FindNode {
         node: request.param("node").to_owned(),
@@ -123,10 +125,10 @@ async fn page(request: PageRequest) -> Answer {
     }
 }
 
-/// Drains the server: it hands over its sessions, then stops.
+/// Tells the node to hand over its sessions and stop.
 async fn drain(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
-        let why = t("tick the box to confirm that this server should stop").to_owned();
+        let why = t("check the box to confirm that this node should stop").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
@@ -135,15 +137,15 @@ async fn drain(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(_) => Ok(request.done("/cluster", Label("The server hands over its sessions and then stops."))),
+        Ok(_) => Ok(request.done("/cluster", Label("The node will hand over its sessions and then stop."))),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
-/// Restarts the server. Before, it hands over its sessions.
+/// Tells the node to hand over its sessions and restart.
 async fn restart(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
-        let why = t("tick the box to confirm that this server should restart").to_owned();
+        let why = t("check the box to confirm that this node should restart").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
@@ -154,16 +156,16 @@ async fn restart(request: PageRequest) -> Answer {
     {
         Ok(_) => Ok(request.done(
             "/cluster",
-            Label("The server hands over its sessions and then restarts."),
+            Label("The node will hand over its sessions and then restart."),
         )),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
-/// Removes a failed server from the list.
+/// Removes a failed node from the node list.
 async fn remove(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
-        let why = t("tick the box to confirm that this server will not come back").to_owned();
+        let why = t("check the box to confirm that this node will not come back").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
@@ -172,7 +174,7 @@ async fn remove(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/cluster", Label("The failed server was removed from the list."))),
+        Ok(()) => Ok(request.done("/cluster", Label("The failed node was removed from the list."))),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
@@ -188,6 +190,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         request.call(ListCaches { node: node.id })
     );
     let Snapshot { facts, actions, now } = snapshot?;
+
     let range = range(request, &node);
     let charts = if range == LIVE {
         now
@@ -198,9 +201,10 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         Ok(list) => (list.caches, None),
         Err(error) => (Vec::new(), Some(server_state::explain(&node, &error))),
     };
+
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
-        frame: request.frame(&t1("Server {0}", &node.name)).await,
+        frame: request.frame(&t1("Node {0}", &node.name)).await,
         path: server_state::path(&node),
         facts,
         actions,
@@ -226,8 +230,9 @@ impl Snapshot {
             Ok(report) => recent(&node.name, report, now),
             Err(error) => Charts::unknown(server_state::explain(&node, error)),
         };
+
         let report = report.ok();
-        // A standalone server is not in the cluster's tables; all its sessions are its own.
+        // A standalone node is absent from the cluster's tables, so use the session count that it reports itself.
         node.sessions = node
             .sessions
             .or_else(|| report.as_ref().map(|report| report.now.sessions));
@@ -258,13 +263,13 @@ impl Snapshot {
     }
 }
 
-/// The time range that the user has chosen. A silent server has no live metrics, so its page begins with the last day.
+/// Returns the selected time range. Defaults to live metrics, or to the last 24 hours if the node is unresponsive.
 fn range(request: &PageRequest, node: &Node) -> Range {
     let is_live = request.query.raw("range") == LIVE.key || !server_state::is_silent(node);
     Range::chosen(&request.query).unwrap_or(if is_live { LIVE } else { Range::DAY })
 }
 
-/// Charts of the last minutes.
+/// Builds charts from the node's in-memory samples.
 fn recent(name: &str, report: &NodeReport, now: Timestamp) -> Charts {
     let axis = TimeAxis {
         from: now - LIVE.span,
@@ -298,10 +303,10 @@ impl CacheRow {
     }
 }
 
-/// One browser's page as last sent.
+/// Live update state for one browser, including the HTML last sent for each element.
 #[derive(Default)]
 struct Live {
-    /// Name of the server. After a restart, the page shows the new process.
+    /// The node is tracked by name so that the page follows it across a restart.
     name: String,
     refreshes: u32,
     facts: String,
@@ -332,7 +337,7 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        // A server that was stopped is not in the list until it starts again.
+        // A stopped node is missing from the list until it starts again.
         let Ok(node) = request
             .call(FindNode {
                 node: self.name.clone(),
@@ -341,6 +346,7 @@ impl Source for Live {
         else {
             return;
         };
+
         let range = range(request, &node);
         if range != LIVE && self.refreshes.is_multiple_of(REFRESHES_PER_STORED_CHART) {
             let charts = cluster_history::charts(request, METRICS, range, Some(&node.name)).await;

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/offline`: the offline messages of an account.
+//! `/accounts/{address}/offline`: an account's offline queue.
 
 use askama::Template;
 use i18n::text;
@@ -42,7 +42,6 @@ struct Page {
     error: Option<String>,
 }
 
-/// Messages per page.
 const PAGE: u32 = 50;
 const SUBPAGE: &str = "/offline";
 
@@ -50,7 +49,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Shows the content of one message. The audit log records who read it.
+/// Shows one message's content. The access is recorded in the audit log.
 async fn read(request: PageRequest) -> Answer {
     let number = request.form.raw("message").parse().unwrap_or(-1_i64);
     match request
@@ -65,10 +64,10 @@ async fn read(request: PageRequest) -> Answer {
     }
 }
 
-/// Deletes all messages, if the box was ticked.
+/// Deletes all offline messages, provided the confirmation box is checked.
 async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
+        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
     match request

@@ -1,4 +1,4 @@
-//! `/s2s`: connections with the servers of other domains, and tests of them.
+//! `/s2s`: lists, tests and closes federation (s2s) connections.
 
 use askama::Template;
 use i18n::Text;
@@ -30,24 +30,24 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     rows: Vec<Row>,
-    /// Number of connections that are not in `rows`.
+    /// Number of connections omitted from `rows`.
     more: u64,
     incomplete: Option<Text>,
     has_several_servers: bool,
-    /// Domain in the form for a test.
+    /// The domain entered in the connection test form.
     tested: String,
     error: Option<String>,
 }
 
 struct Row {
     connection: RemoteConnection,
-    /// Name of the server that has it.
+    /// Name of the node that holds the connection.
     node: String,
-    /// Stanzas that the domain has sent to strangers, and times that it has hit a limit.
+    /// The remote domain's `(stanzas sent to strangers, limit hits)`.
     counts: (u64, u64),
 }
 
-/// Maximum number of connections on the page.
+/// Maximum number of connections listed.
 const ROWS_MAX: usize = 500;
 
 async fn page(request: PageRequest) -> Answer {
@@ -57,14 +57,14 @@ async fn page(request: PageRequest) -> Answer {
 async fn test(request: PageRequest) -> Answer {
     let domain = request.form.get("tested");
     let answer = request.call(TestConnection { domain }).await.map(drop);
-    let notice = Label("This domain’s server is reachable. Messages get through in both directions.");
+    let notice = Label("The remote server is reachable, and messages are delivered in both directions.");
     after(&request, answer, notice).await
 }
 
 async fn close(request: PageRequest) -> Answer {
     let domain = request.form.get("domain");
     let closed = request.call(CloseConnections { domain }).await.map(drop);
-    after(&request, closed, Label("The connections with the domain are closed.")).await
+    after(&request, closed, Label("The connections to and from the domain were closed.")).await
 }
 
 async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
@@ -85,7 +85,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         connection,
     });
     let page = Page {
-        frame: request.frame(t("Other domains")).await,
+        frame: request.frame(t("Federation")).await,
         rows: rows.collect(),
         more,
         incomplete: found.node_names.incomplete_note(&found.unreachable_nodes),
@@ -96,7 +96,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-/// Severity of the state of a connection, for its colour.
+/// Returns the CSS class for a connection's status dot.
 fn severity(connection: &RemoteConnection) -> &'static str {
     match connection.state {
         ConnectionState::Open if connection.is_encrypted => "good",
@@ -113,12 +113,12 @@ fn state(connection: &RemoteConnection) -> &'static str {
     }
 }
 
-/// Details about an open connection.
+/// Describes how an established connection is secured.
 fn details(connection: &RemoteConnection) -> Option<&'static str> {
     let proof = connection.proof?;
     Some(match (connection.is_encrypted, proof) {
         (false, _) => t("not encrypted"),
         (true, DomainProof::Certificate) => t("verified by certificate"),
-        (true, DomainProof::Dialback) => t("verified by DNS"),
+        (true, DomainProof::Dialback) => t("verified by dialback (DNS)"),
     })
 }

@@ -1,4 +1,4 @@
-//! `/`: the state of the servers at a glance. Trouble comes first.
+//! `/`: the health and usage dashboard, with problems shown first.
 
 use std::time::Duration;
 
@@ -42,14 +42,14 @@ struct Page {
     now: Now,
     ranges: &'static [Range],
     range: Range,
-    /// `None` if the user may not see the whole server.
+    /// `None` if the user lacks server-wide read access.
     charts: Option<Charts>,
 }
 
-/// The parts of the page that change within seconds.
+/// The parts of the page that refresh every few seconds.
 struct Now {
     figures: Figures,
-    /// `None` if the user may not see the whole server.
+    /// `None` if the user lacks server-wide read access.
     warnings: Option<WarningsView>,
     servers: Option<Servers>,
 }
@@ -58,23 +58,23 @@ struct Now {
 #[derive(Template)]
 #[template(path = "overview_figures.html")]
 struct Figures {
-    /// Reasons why this server is not ready for clients.
+    /// Reasons why this node is not ready to serve clients.
     not_ready: Vec<NotReady>,
-    /// The parts that must work, and the use of the service.
+    /// The health tiles, then the usage tiles.
     rows: [Vec<Tile>; 2],
 }
 
-/// A figure or a state, with a link to its page.
+/// A statistic or status that links to a detail page.
 struct Tile {
     label: Label,
     path: &'static str,
     value: String,
     detail: String,
-    /// `good`, `warn`, `bad` or `calm`. A figure has none.
+    /// `good`, `warn`, `bad` or `calm`. `None` for plain statistics.
     severity: Option<&'static str>,
 }
 
-/// All servers, and their latest outages.
+/// The node list and the most recent outages.
 #[derive(Template)]
 #[template(path = "overview_servers.html")]
 struct Servers {
@@ -90,18 +90,16 @@ struct ServerRow {
     sessions: Option<u64>,
 }
 
-/// A certificate with its state.
+/// A certificate's validity status, ready for display.
 pub(super) struct CertificateRow {
     /// `good`, `warn` or `bad`.
     pub(super) severity: &'static str,
     pub(super) text: String,
 }
 
-/// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Updates between two of the charts: one minute, as between two of their samples.
+/// Charts are redrawn once per this many refreshes, matching the one-minute sampling interval.
 const REFRESHES_PER_CHART: u32 = 12;
-/// Number of outages on the page.
 const OUTAGES_SHOWN: u32 = 3;
 
 async fn page(request: PageRequest) -> Answer {
@@ -136,6 +134,7 @@ impl Now {
             WarningsView::of(request),
             usage(request, server),
         );
+
         let snapshot = snapshot.ok();
         let not_ready = warnings.as_ref().map_or(0, |warnings| warnings.servers_without_key);
         let health = [
@@ -160,7 +159,7 @@ impl Now {
 
 fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let summary = &snapshot.summary;
-    // Alone, this server is no member, but works.
+    // A standalone node is not a cluster member, but still counts as working.
     let working = summary.members.max(1);
     let known = working + summary.failed.len();
     let all = snapshot.status.servers.unwrap_or(0).max(known);
@@ -168,7 +167,7 @@ fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
         (
             "bad",
             n(
-                "{0} is not ready|{0} are not ready##number of servers",
+                "{0} is not ready|{0} are not ready##number of nodes",
                 not_ready as u64,
             ),
         )
@@ -176,25 +175,26 @@ fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
         servers_state(summary.failed.len(), all - known, summary.slow.len(), working)
     };
     Tile {
-        label: Label("Servers"),
+        label: Label("Nodes"),
         path: "/cluster",
-        value: t2("{0} of {1} up##servers", all - summary.failed.len(), all),
+        value: t2("{0} of {1} up##nodes", all - summary.failed.len(), all),
         detail,
         severity: Some(severity),
     }
 }
 
-/// Severity and text for these numbers of servers. Those `outside` share the database, but are no members.
+/// Returns the severity and message for the worst problem among the nodes. `outside` counts nodes that share the
+/// database but are not cluster members.
 fn servers_state(failed: usize, outside: usize, slow: usize, working: usize) -> (&'static str, String) {
     match (failed as u64, outside as u64, slow as u64, working) {
-        (0, 0, 0, 1) => ("good", t("one server, no failover").to_owned()),
-        (0, 0, 0, _) => ("good", t("all are working").to_owned()),
-        (0, 0, slow, _) => ("warn", n("{0} is slow|{0} are slow##number of servers", slow)),
+        (0, 0, 0, 1) => ("good", t("single node, no failover").to_owned()),
+        (0, 0, 0, _) => ("good", t("all healthy").to_owned()),
+        (0, 0, slow, _) => ("warn", n("{0} is slow|{0} are slow##number of nodes", slow)),
         (0, outside, ..) => (
             "warn",
             n("{0} is not in the cluster|{0} are not in the cluster", outside),
         ),
-        (failed, ..) => ("bad", n("{0} is down|{0} are down##number of servers", failed)),
+        (failed, ..) => ("bad", n("{0} is down|{0} are down##number of nodes", failed)),
     }
 }
 
@@ -219,7 +219,7 @@ fn backup_tile(last: &LastBackup) -> Tile {
     let (severity, value) = match (&last.failed, &last.good) {
         (Some(_), _) => ("bad", t("Failed##a backup")),
         _ if last.is_overdue => ("warn", t("Overdue##a backup")),
-        (None, Some(_)) => ("good", t("Good##a backup")),
+        (None, Some(_)) => ("good", t("Succeeded##a backup")),
         (None, None) => ("calm", t("None yet##no backup")),
     };
     let shown = last.failed.as_ref().or(last.good.as_ref());
@@ -232,7 +232,7 @@ fn backup_tile(last: &LastBackup) -> Tile {
     }
 }
 
-/// The state of the certificate that needs attention first.
+/// Builds the tile for the certificate that most urgently needs attention.
 fn certificate_tile(certificates: &[Certificate]) -> Option<Tile> {
     let now = Timestamp::now();
     let rows = certificates.iter().map(|info| (CertificateRow::of(info, now), info));
@@ -268,6 +268,7 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
         let count = request.call(CountAccounts { host }).await;
         accounts = accounts.zip(count.ok()).map(|(sum, count)| sum + count);
     }
+
     let tile = |label, path, count: Option<u64>, detail: &str| Tile {
         label,
         path,
@@ -278,7 +279,7 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
     let reach = if sessions.silent.is_empty() {
         t("connected now")
     } else {
-        t("on the servers that answered")
+        t("on the nodes that responded")
     };
     let hosts = match server.hosts.as_slice() {
         [host] => host.clone(),
@@ -301,7 +302,7 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
     ]
 }
 
-/// The servers, those with trouble first.
+/// Lists the nodes by name, with failing ones first.
 fn server_rows(snapshot: &ClusterSnapshot) -> Vec<ServerRow> {
     let now = Timestamp::now();
     let nodes = snapshot.nodes.as_deref().unwrap_or_default().iter();
@@ -322,14 +323,14 @@ fn server_rows(snapshot: &ClusterSnapshot) -> Vec<ServerRow> {
 }
 
 impl CertificateRow {
-    /// State of a certificate at the time `now`.
+    /// Evaluates a certificate's validity as of `now`.
     pub(super) fn of(info: &Certificate, now: Timestamp) -> Self {
         let left = format::secs_between(now, info.not_after);
         let urgency = info.expiry().severity(now);
         let (severity, text) = if now < info.not_before {
             ("bad", t("not valid yet").to_owned())
         } else if info.not_after <= now {
-            ("bad", t("expired: clients refuse it").to_owned())
+            ("bad", t("expired: clients will reject it").to_owned())
         } else if urgency == Severity::Bad {
             ("bad", t1("expires in {0}", format::span(left)))
         } else if urgency == Severity::Warn {
@@ -343,7 +344,7 @@ impl CertificateRow {
     }
 }
 
-/// One browser's page as last sent.
+/// Live update state for one browser, including the HTML last sent for each element.
 #[derive(Default)]
 struct Live {
     refreshes: u32,

@@ -1,4 +1,4 @@
-//! Accounts shown as people: the templates `person.html` and `picture.html`, and `/accounts/{address}/picture`.
+//! `/accounts/{address}/picture`: serves avatars. Also provides helpers for `person.html` and `picture.html`.
 
 use axum::{
     http::{
@@ -22,9 +22,9 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/accounts/{address}/picture", ShowPicture::NEEDS, picture)]
 }
 
-/// A new picture nearly always has a new address. If not, it appears after an hour.
+/// A new avatar almost always gets a new URL. If it does not, the cached copy expires within an hour.
 const CACHING: &str = "private,max-age=3600";
-/// Number of background colours for initials in the style sheet.
+/// Number of background colors that the stylesheet defines for initials.
 const TONES: u8 = 6;
 
 async fn picture(request: PageRequest) -> Answer {
@@ -35,13 +35,13 @@ async fn picture(request: PageRequest) -> Answer {
     })
 }
 
-/// Address of the account's picture, if it has one.
+/// Returns the URL of the account's avatar, if it has one.
 pub(super) fn picture_url(account: &Account) -> Option<String> {
     let version = account.picture?;
     Some(format!("{}/picture?v={version}", account::path(&account.jid)))
 }
 
-/// The first letters of the first and the last word in the real name, or else in the user name.
+/// Returns the initials of the first and last words in the user's full name, falling back to the username.
 pub(super) fn initials(account: &Account) -> String {
     let name = account
         .name
@@ -55,7 +55,7 @@ pub(super) fn initials(account: &Account) -> String {
     letters.into_iter().flatten().flat_map(char::to_uppercase).collect()
 }
 
-/// Number of the background colour for an address.
+/// Derives a stable background color index from a JID.
 pub(super) fn tone(jid: &str) -> u8 {
     jid.bytes().fold(0, u8::wrapping_add) % TONES
 }

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/export`: download of an account as a file that other servers can import (XEP-0227).
+//! `/accounts/{address}/export`: exports an account in the portable XEP-0227 format.
 
 use axum::{
     body::Body,
@@ -17,7 +17,6 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::post("/accounts/{address}/export", ExportAccount::NEEDS, export)]
 }
 
-/// Sends the file.
 async fn export(request: PageRequest) -> Answer {
     let address = request.param("address");
     let document = request
@@ -28,7 +27,7 @@ async fn export(request: PageRequest) -> Answer {
     Ok(download(address, document))
 }
 
-/// The response with the document of an account.
+/// Streams an account export as a file attachment.
 pub(crate) fn download(address: &str, document: Download) -> Response {
     let name = format!("attachment; filename=\"{}.xml\"", file_name(address));
     let headers = [
@@ -38,7 +37,7 @@ pub(crate) fn download(address: &str, document: Download) -> Response {
     (headers, Body::from_stream(document)).into_response()
 }
 
-/// A file name from the account's address, without special characters.
+/// Converts a JID to a safe filename by replacing special characters and stripping leading dots.
 fn file_name(address: &str) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.' | '@');
     let name: String = address

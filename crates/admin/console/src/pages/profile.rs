@@ -1,4 +1,4 @@
-//! `/me`: the user's own logins and second factor.
+//! `/me`: the current administrator's console logins and two-factor authentication status.
 
 use askama::Template;
 use axum::{
@@ -53,7 +53,7 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-/// Ends all logins of the user, including this one.
+/// Invalidates all of the user's logins, including this one.
 async fn log_out_everywhere(request: PageRequest) -> Answer {
     logins::log_out_everywhere(request.services(), request.actor(), &request.user.token).await?;
     let mut response = Redirect::to("/login").into_response();

@@ -1,4 +1,4 @@
-//! `/properties/{name}`: a setting, with its value and history.
+//! `/properties/{name}`: a property's value and change history.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -43,29 +43,30 @@ struct Page {
     topic: &'static Topic,
     field: SettingField,
     path: String,
-    /// The value for people, if it differs by more than spaces.
+    /// The human-readable value, if it differs from the raw value by more than spacing.
     in_words: Option<String>,
     source: String,
+    /// What pins the property, if anything.
     pinned: Option<String>,
     is_set: bool,
     is_for_node: bool,
-    /// The latest changes.
+    /// The most recent changes.
     rows: Vec<PropertyChange>,
     has_more: bool,
 }
 
-/// Reason why a form was refused.
+/// The reason a change was not saved.
 enum Refused {
-    /// Somebody else has changed the setting.
+    /// Another administrator changed the property after the form was loaded.
     Conflict(String),
-    /// The change deletes data.
+    /// The change would delete data and has not been confirmed.
     Unconfirmed(String),
     Failed(OpsError),
 }
 
-/// Maximum number of changes on the page.
+/// Maximum number of history entries listed.
 const CHANGES: u32 = 10;
-/// Name and id of the field for the value.
+/// The `name` and `id` of the value input.
 const VALUE: &str = "value";
 
 async fn page(request: PageRequest) -> Answer {
@@ -85,6 +86,7 @@ async fn set(request: PageRequest) -> Answer {
     if let Some(text) = loss(&request, VALUE, &info) {
         return show(&request, Some(Refused::Unconfirmed(text))).await;
     }
+
     let set = request
         .call(SetProperty {
             scope: scope(&request),
@@ -94,9 +96,9 @@ async fn set(request: PageRequest) -> Answer {
     match set {
         Ok(info) if info.needs_restart => Ok(request.done(
             &path(&info.name),
-            Label("The setting was saved. It takes effect after a restart."),
+            Label("The property was saved. It takes effect after a restart."),
         )),
-        Ok(info) => Ok(request.done(&path(&info.name), Label("The setting was saved."))),
+        Ok(info) => Ok(request.done(&path(&info.name), Label("The property was saved."))),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
 }
@@ -112,14 +114,14 @@ async fn unset(request: PageRequest) -> Answer {
         })
         .await;
     match unset {
-        Ok(info) => Ok(request.done(&path(&info.name), Label("The setting was reset."))),
+        Ok(info) => Ok(request.done(&path(&info.name), Label("The property was reset."))),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
 }
 
 async fn encrypt(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("tick the box to confirm that the value should be hidden"));
+        let why = OpsError::Refused(text!("check the box to confirm that the value should be hidden"));
         return show(&request, Some(Refused::Failed(why))).await;
     }
     match request
@@ -130,7 +132,7 @@ async fn encrypt(request: PageRequest) -> Answer {
     {
         Ok(info) => Ok(request.done(
             &path(&info.name),
-            Label("The value is encrypted now and is not shown any more."),
+            Label("The value is now encrypted and will no longer be shown."),
         )),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
@@ -143,12 +145,12 @@ fn scope(request: &PageRequest) -> ValueScope {
     }
 }
 
-/// Path of a setting's page.
+/// Returns the path of a property's page.
 pub(super) fn path(name: &str) -> String {
     format!("/properties/{name}")
 }
 
-/// The setting in the path.
+/// Looks up the property named in the request path.
 async fn find(request: &PageRequest) -> Result<Property, OpsError> {
     request
         .call(ShowProperty {
@@ -169,6 +171,7 @@ async fn show(request: &PageRequest, refused: Option<Refused>) -> Answer {
         Some(Refused::Conflict(_) | Refused::Unconfirmed(_)) => StatusCode::CONFLICT,
         Some(Refused::Failed(error)) => error_page::status(error),
     };
+
     let now = in_words(&info, &info.value);
     let without_spaces = |text: &str| text.replace(' ', "");
     let is_same = without_spaces(&now) == without_spaces(&info.value.to_string());
@@ -178,7 +181,7 @@ async fn show(request: &PageRequest, refused: Option<Refused>) -> Answer {
         frame: request.frame(&field.label).await,
         topic: Topic::of(&info.name),
         path: path(&info.name),
-        in_words: Some(now).filter(|_| !is_same),
+        in_words: if is_same { None } else { Some(now) },
         source: source(info),
         pinned: info.pinned_by.clone(),
         is_set: matches!(info.source, PropertySource::Cluster | PropertySource::Node),
@@ -205,7 +208,7 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
         Some(Refused::Unconfirmed(text)) => field = field.with_warning(text, &request.form),
         Some(Refused::Conflict(text)) => {
             field.error = Some(text.clone());
-            // The user has been told of this value, so the form can replace it.
+            // The user has now seen the conflicting value, so let the next submission overwrite it.
             field.was = now;
         }
     }

@@ -1,5 +1,5 @@
-//! `/accounts/{address}/published` and `/hosts/{host}/published`: data that an account publishes, and that users publish
-//! at the service of a host (XEP-0060).
+//! `/accounts/{address}/published` and `/hosts/{host}/published`: an account's PEP nodes, or the nodes on a host's
+//! PubSub service (XEP-0060).
 
 use askama::Template;
 use ops::{
@@ -40,7 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "published.html")]
 struct Page {
     frame: Frame,
-    /// Navigation of the account; `None` on the page of a host.
+    /// `None` when listing a host's PubSub nodes.
     nav: Option<AccountNav>,
     /// Path of this page.
     path: String,
@@ -55,15 +55,15 @@ struct Row {
     access: &'static str,
 }
 
-/// An account or a host, and its page.
+/// The account or host that owns the PubSub nodes.
 pub(super) struct Owner {
-    /// Address of the account, or domain of the host.
+    /// The account's JID or the host's domain.
     pub(super) name: String,
     nav: Option<AccountNav>,
+    /// Path of the owner's PubSub node list.
     pub(super) path: String,
 }
 
-/// Nodes per page.
 const PAGE: u32 = 100;
 const SUBPAGE: &str = "/published";
 
@@ -114,7 +114,7 @@ async fn delete(request: &PageRequest, owner: Owner) -> Answer {
         })
         .await
     {
-        Ok(()) => Ok(request.done(&owner.path, Label("The data was deleted."))),
+        Ok(()) => Ok(request.done(&owner.path, Label("The PubSub node was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
@@ -131,7 +131,7 @@ async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> A
     let at = |after: &str| address(&owner.path, &[("text", text.as_str()), ("after", after)]);
     let title = match owner.nav {
         Some(_) => owner.name,
-        None => t1("Published data of {0}", &owner.name),
+        None => t1("PubSub nodes of {0}", &owner.name),
     };
     let page = Page {
         frame: request.frame(&title).await,
@@ -148,11 +148,11 @@ async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> A
 impl From<Published> for Row {
     fn from(node: Published) -> Self {
         let access = match node.access.as_str() {
-            "open" => t("everybody"),
+            "open" => t("everyone"),
             "presence" => t("contacts"),
             "roster" => t("some contacts"),
             "authorize" => t("approved subscribers"),
-            _ => t("chosen accounts"),
+            _ => t("allowlisted accounts"),
         };
         Self { node, access }
     }

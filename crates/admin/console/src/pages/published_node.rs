@@ -1,5 +1,5 @@
-//! `/accounts/{address}/published/node` and `/hosts/{host}/published/node`: one node with published data, its
-//! followers, affiliations and items. The query has its name.
+//! `/accounts/{address}/published/node` and `/hosts/{host}/published/node`: the items, subscribers and affiliations of
+//! the PubSub node named in the query string.
 
 use askama::Template;
 use ops::{
@@ -39,9 +39,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "published_node.html")]
 struct Page {
     frame: Frame,
-    /// Address of the account, or domain of the host.
+    /// The account's JID or the host's domain.
     owner: String,
-    /// Path of the list of nodes.
+    /// Path of the owner's PubSub node list.
     list: String,
     node: String,
     subscribers: Subscribers,
@@ -50,22 +50,21 @@ struct Page {
     error: Option<String>,
 }
 
-/// Items per page.
 const PAGE: u32 = 100;
 
-/// Address of a node's page. `list` is the path of the list of nodes.
+/// Returns the URL of a PubSub node's page, given the path of its owner's node list.
 pub(super) fn path(list: &str, node: &str) -> String {
     address(&format!("{list}/node"), &[("node", node)])
 }
 
-/// The state of a subscription, or an affiliation, in words.
+/// Returns the label for a subscription state or affiliation.
 fn in_words(name: &str) -> &str {
     match name {
         "subscribed" => t("subscribed"),
         "pending" => t("awaiting approval"),
         "owner" => t("owner##a room"),
-        "publisher" => t("may publish"),
-        "publish-only" => t("may only publish"),
+        "publisher" => t("publisher"),
+        "publish-only" => t("publish only"),
         "member" => t("member"),
         "outcast" => t("banned"),
         other => other,
@@ -99,7 +98,7 @@ async fn delete(request: &PageRequest, owner: &Owner) -> Answer {
         item: item.to_owned(),
     });
     match deleted.await {
-        Ok(()) => Ok(request.done(&path(&owner.path, node), Label("The entry was deleted."))),
+        Ok(()) => Ok(request.done(&path(&owner.path, node), Label("The item was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
@@ -121,6 +120,7 @@ async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> 
         page: request.page("before", PAGE),
     });
     let PublishedItemPage { items, next } = items.await?;
+
     let url = |before: &str| address(&path(&owner.path, node), &[("before", before)]);
     let page = Page {
         frame: request.frame(node).await,

@@ -1,5 +1,5 @@
-//! `/registrations`: accounts that people have created themselves, and their approval. `/registrations/deleted`: names
-//! that they cannot have.
+//! `/registrations`: self-registered accounts and the approval queue. `/registrations/deleted`: deleted accounts whose
+//! JIDs are reserved.
 
 use askama::Template;
 use ops::{
@@ -56,10 +56,9 @@ struct DeletedPage {
 
 const PATH: &str = "/registrations";
 const DELETED: &str = "/registrations/deleted";
-/// Accounts per page.
 const PAGE: u32 = 100;
 
-/// Address of the list with the registrations from one IP address.
+/// Returns the URL that lists registrations from one IP address.
 pub(crate) fn path_from(client: &std::net::IpAddr) -> String {
     address(PATH, &[("network", &client.to_string())])
 }
@@ -137,7 +136,7 @@ async fn release(request: PageRequest) -> Answer {
             let host = request.form.get("host");
             Ok(request.done(
                 &address(DELETED, &[("host", &host)]),
-                Label("The address was released."),
+                Label("The JID was released."),
             ))
         }
         Err(error) => show_deleted(&request, Some(error)).await,

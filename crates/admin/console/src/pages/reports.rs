@@ -1,4 +1,4 @@
-//! `/reports`: reports of spam and abuse by users (XEP-0377).
+//! `/reports`: spam and abuse reports submitted by users (XEP-0377).
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -38,17 +38,16 @@ struct Page {
 struct Row {
     info: Report,
     reason: String,
-    /// The reported address without its resource.
+    /// The bare form of the reported JID.
     bare: String,
     domain: String,
-    /// Whether the domain is a host of this server. An account there is locked, not blocked.
+    /// Whether the domain is a local host. Local accounts are locked rather than blocked.
     is_local: bool,
-    /// Whether the address is blocked, or its account is locked or deleted.
+    /// Whether the JID is already blocked, or its account is locked or deleted.
     is_stopped: bool,
     is_domain_blocked: bool,
 }
 
-/// Reports per page.
 const PAGE: u32 = 50;
 
 async fn page(request: PageRequest) -> Answer {
@@ -93,11 +92,12 @@ impl Row {
         let reason = match info.reason.as_str() {
             "spam" => t("spam"),
             "abuse" => t("other abuse"),
-            // Clients can send reasons of their own.
+            // Clients can send custom reasons.
             other => other,
         };
+
         let is_local = hosts.iter().any(|host| host == domain);
-        // These only choose the buttons. If a lookup fails, the button is there.
+        // These flags only determine which buttons appear. If a lookup fails, show the button.
         let (is_stopped, is_domain_blocked) = if is_local {
             let account = request.call(ShowAccount { jid: bare.to_owned() }).await;
             let is_deleted = matches!(account, Err(OpsError::NoAccount(_)));
@@ -116,6 +116,7 @@ impl Row {
             let blocks = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
             (blocks(of_address), blocks(of_domain))
         };
+
         Self {
             reason: reason.to_owned(),
             bare: bare.to_owned(),

@@ -1,4 +1,4 @@
-//! The roles that a form offers, and the one that it sends.
+//! Builds and parses the role selector used in forms.
 
 use ops::Role;
 
@@ -9,10 +9,10 @@ use crate::{
 
 const READ_ONLY: &str = "read-only";
 const OWNER: &str = "owner";
-/// Prefix of the value of a host's administrator. The host follows.
+/// Prefix of the form value for a host administrator, followed by the host's domain.
 const HOST: &str = "host:";
 
-/// All roles that can be granted, with this one selected.
+/// Returns an option for every role that can be granted.
 pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> {
     let choice = |role: &Role, value: String, label: String| Choice {
         value,
@@ -32,7 +32,7 @@ pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> 
         .collect()
 }
 
-/// The role that a form sends. None if there is no such role.
+/// Parses the submitted role. Returns `None` if the value is not recognized.
 pub(super) fn read(form: &Fields) -> Option<Role> {
     match form.raw("role") {
         OWNER => Some(Role::Owner),

@@ -1,4 +1,4 @@
-//! `/rooms/{room}`: a chat room, the people in it, and the affiliations of people and groups.
+//! `/rooms/{room}`: a room's occupants, and its user and group affiliations.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -41,20 +41,22 @@ struct Page {
     frame: Frame,
     nav: RoomNav,
     occupants: Vec<Occupant>,
-    /// Reason why the people in the room are unknown.
+    /// The error to show if the occupant list could not be loaded.
     silence: Option<String>,
     affiliations: Vec<Affiliated>,
-    /// Part of an address that the affiliations are searched for.
+    /// JID substring that filters the affiliations.
     text: String,
     paging: Paging,
-    /// Contents of the form for an affiliation.
+    /// The JID entered in the affiliation form. The next two fields hold the affiliation and the reason.
     person: String,
     chosen: Affiliation,
     why: String,
     groups: Vec<RoomGroup>,
-    /// Host whose groups can have an affiliation, its groups, and the one that was chosen.
+    /// The host that the room belongs to.
     host: String,
+    /// The host's groups, offered in the group selector.
     offered: Vec<String>,
+    /// The selected group.
     group: String,
     error: Option<String>,
 }
@@ -69,24 +71,23 @@ struct DeletePage {
     error: Option<String>,
 }
 
-/// Affiliations per page.
 const PAGE: u32 = 100;
-/// Affiliations that a form gives.
+/// Affiliations that can be assigned to a user.
 const GIVEN: [Affiliation; 4] = [
     Affiliation::Member,
     Affiliation::Admin,
     Affiliation::Owner,
     Affiliation::Outcast,
 ];
-/// Affiliations that a form gives to groups.
+/// Affiliations that can be assigned to a group.
 const GIVEN_TO_GROUPS: [Affiliation; 3] = [Affiliation::Member, Affiliation::Admin, Affiliation::Owner];
 
-/// Path of a room's page.
+/// Returns the path of a room's page.
 pub(crate) fn path(jid: &str) -> String {
     format!("/rooms/{}", segment(jid))
 }
 
-/// An affiliation in words.
+/// Returns the label for an affiliation.
 fn affiliation(affiliation: &Affiliation) -> &'static str {
     match affiliation {
         Affiliation::Outcast => t("banned"),
@@ -97,7 +98,7 @@ fn affiliation(affiliation: &Affiliation) -> &'static str {
     }
 }
 
-/// A role in words.
+/// Returns the label for an occupant's role.
 fn role(role: &str) -> &'static str {
     match role {
         "visitor" => t("visitor"),
@@ -161,7 +162,8 @@ async fn set_group(request: PageRequest) -> Answer {
     after(&request, set, Label("The affiliation was saved.")).await
 }
 
-/// The chosen affiliation. Without a known one, nothing must change: `none` takes the present one back.
+/// Parses the submitted affiliation. An unknown value must be an error, because defaulting to `none` would remove the
+/// current affiliation.
 fn sent_affiliation(request: &PageRequest) -> Result<Affiliation, OpsError> {
     let affiliation = Affiliation::parse(request.form.raw("affiliation"));
     affiliation.ok_or_else(|| OpsError::Field(text!("choose an affiliation")))
@@ -202,6 +204,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         Ok(occupants) => (occupants, None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
+
     let url = |after: &str| address(&nav.path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
@@ -223,7 +226,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-/// The host of a room, and its groups: they can have an affiliation with the room.
+/// Returns the room's host and that host's groups, which are the ones eligible for an affiliation.
 async fn host_groups(request: &PageRequest, room: &str) -> Result<(String, Vec<String>), OpsError> {
     let hosts = request.call(ListDomains).await?;
     let hosts = hosts.iter().filter(|host| room.ends_with(&format!(".{host}")));
@@ -237,7 +240,7 @@ async fn ask_to_delete(request: PageRequest) -> Answer {
     show_delete(&request, None, StatusCode::OK).await
 }
 
-/// Deletes the room, if its address was typed to confirm.
+/// Destroys the room, provided the user typed its JID as confirmation.
 async fn delete(request: PageRequest) -> Answer {
     let (form, room) = (&request.form, request.param("room"));
     if form.get("confirm") != room {

@@ -1,4 +1,4 @@
-//! `/rooms/administrators`: groups whose members own all chat rooms of a host.
+//! `/rooms/administrators`: groups whose members have owner rights in all of a host's rooms.
 
 use askama::Template;
 use ops::{
@@ -30,8 +30,9 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     groups: Vec<String>,
-    /// Groups that can be added, and the one that was chosen.
+    /// Groups that can still be added.
     offered: Vec<String>,
+    /// The selected group.
     group: String,
     error: Option<String>,
 }
@@ -40,7 +41,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Adds a group, or removes it.
+/// Adds or removes a group.
 async fn change(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
@@ -52,7 +53,7 @@ async fn change(request: PageRequest) -> Answer {
     match changed {
         Ok(()) => {
             let path = address("/rooms/administrators", &[("host", &host)]);
-            Ok(request.done(&path, Label("The administrators of chat rooms were changed.")))
+            Ok(request.done(&path, Label("The room administrators were updated.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
@@ -73,7 +74,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-/// The groups that administer the rooms of a host, and the other ones.
+/// Splits a host's groups into those that administer its rooms and the rest.
 async fn find(request: &PageRequest, host: &str) -> Result<(Vec<String>, Vec<String>), OpsError> {
     let administrators = request
         .call(ListRoomAdministrators { host: host.to_owned() })

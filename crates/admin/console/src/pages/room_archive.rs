@@ -1,4 +1,4 @@
-//! `/rooms/{room}/archive`: the messages of a chat room.
+//! `/rooms/{room}/archive`: a room's message archive (MAM).
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -34,7 +34,7 @@ struct Page {
     frame: Frame,
     nav: RoomNav,
     archive: RoomArchive,
-    /// Contents of the search form.
+    /// This and the next three fields repopulate the search form.
     with: String,
     text: String,
     since: String,
@@ -49,7 +49,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Shows messages. The audit log records who searched.
+/// Searches the archive. The search is recorded in the audit log.
 async fn search(request: PageRequest) -> Answer {
     let search = match read_search(&request) {
         Ok(search) => search,
@@ -85,10 +85,10 @@ async fn retract(request: PageRequest) -> Answer {
     after(&request, retracted, Label("The message was deleted.")).await
 }
 
-/// Deletes all messages, if the box was ticked.
+/// Deletes all messages, provided the confirmation box is checked.
 async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
+        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
     let deleted = request

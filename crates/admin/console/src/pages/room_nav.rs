@@ -1,4 +1,4 @@
-//! Navigation between the pages of one chat room.
+//! Tab navigation for a room's subpages.
 
 use ops::{
     OpsError,
@@ -8,18 +8,18 @@ use ops::{
 use super::room::path;
 use crate::{language::Label, page_request::PageRequest};
 
-/// Data for the navigation.
+/// Template data for `room_nav.html`.
 pub(crate) struct RoomNav {
     pub(crate) room: Room,
     /// Path of the room's main page.
     pub(crate) path: String,
-    /// Suffix of the current page's path.
+    /// Path suffix of the current subpage.
     pub(crate) here: &'static str,
-    /// Whether the user may see who was in the room.
+    /// Whether the user may view the room's visit history.
     sees_visits: bool,
 }
 
-/// Pages of a room: suffix of the path, and label.
+/// Each subpage's path suffix and label.
 const PAGES: [(&str, Label); 5] = [
     ("", Label("Room")),
     ("/settings", Label("Settings")),
@@ -27,11 +27,11 @@ const PAGES: [(&str, Label); 5] = [
     (VISITS, Label("Visits")),
     ("/webhooks", Label("Webhooks")),
 ];
-/// Suffix of the page that only owners of the server may see.
+/// The visit history subpage, which is restricted to server owners.
 const VISITS: &str = "/visits";
 
 impl RoomNav {
-    /// Finds the room in the request's path.
+    /// Looks up the room named in the request path.
     pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
         let room = request.param("room").to_owned();
         let room = request.call(ShowRoom { room }).await?;
@@ -43,7 +43,7 @@ impl RoomNav {
         })
     }
 
-    /// Links to all pages: path, label, and whether it is the current page.
+    /// Returns `(path, label, is_current)` for each subpage that the user may open.
     pub(crate) fn links(&self) -> Vec<(String, Label, bool)> {
         let link = |(end, name): (&'static str, Label)| (format!("{}{end}", self.path), name, end == self.here);
         let pages = PAGES.into_iter().filter(|(end, _)| self.sees_visits || *end != VISITS);

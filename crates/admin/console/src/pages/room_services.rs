@@ -1,4 +1,4 @@
-//! `/rooms/services`: the domains at which a host has chat rooms.
+//! `/rooms/services`: a host's MUC services, each on its own subdomain.
 
 use askama::Template;
 use ops::{
@@ -31,7 +31,7 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     services: Vec<RoomServiceInfo>,
-    /// Contents of the form.
+    /// Values that prefill the form.
     form: SetRoomService,
     error: Option<String>,
 }
@@ -40,7 +40,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Adds a service, changes it, or removes it.
+/// Adds, updates or removes a service.
 async fn change(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let path = address(PATH, &[("host", &host)]);
@@ -50,7 +50,7 @@ async fn change(request: PageRequest) -> Answer {
         _ => request.call(read_form(&request, host)).await,
     };
     match changed {
-        Ok(()) => Ok(request.done(&path, Label("The services for chat rooms were changed."))),
+        Ok(()) => Ok(request.done(&path, Label("The chat room services were updated."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -81,7 +81,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         None => read_form(request, host.clone()),
     };
     let page = Page {
-        frame: request.frame(t("Services for chat rooms")).await,
+        frame: request.frame(t("Chat room services")).await,
         error: wrong.as_ref().map(translate_message),
         hosts,
         host,

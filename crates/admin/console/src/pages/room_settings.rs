@@ -1,4 +1,4 @@
-//! `/rooms/{room}/settings`: the settings of a chat room.
+//! `/rooms/{room}/settings`: a room's configuration form.
 
 use askama::Template;
 use ops::{
@@ -33,31 +33,30 @@ struct Page {
     error: Option<String>,
 }
 
-/// A setting in the form.
+/// The form control for one room setting.
 struct SettingField {
-    /// Name and id of the input element.
+    /// The input's `name` and `id`.
     name: String,
     label: String,
     is_switch: bool,
     is_password: bool,
-    /// Whether several choices can be ticked.
+    /// Whether multiple choices can be selected.
     is_list: bool,
     choices: Vec<Choice>,
-    /// Contents of the input element.
     value: String,
-    /// Value when the form was opened.
+    /// The value when the form was loaded, used to detect edits.
     was: String,
 }
 
 const SUBPAGE: &str = "/settings";
-/// Values of a switch.
+/// The values of a boolean setting, false first.
 const SWITCH: [&str; 2] = ["0", "1"];
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Changes the settings that differ from those in the form when it was opened. Others may have changed the rest.
+/// Saves only the settings that the user edited, so that concurrent changes to the others are not overwritten.
 async fn save(request: PageRequest) -> Answer {
     let room = request.param("room");
     let settings = request.call(ShowRoomSettings { room: room.to_owned() }).await?.settings;
@@ -65,6 +64,7 @@ async fn save(request: PageRequest) -> Answer {
         .iter()
         .filter_map(|setting| change(&request.form, setting))
         .collect();
+
     let saved = if changes.is_empty() {
         Ok(())
     } else {
@@ -85,14 +85,14 @@ async fn save(request: PageRequest) -> Answer {
     }
 }
 
-/// The change that a form makes to a setting, if it makes one.
+/// Returns the setting's name and new values if the user edited it.
 fn change(form: &Fields, setting: &RoomSetting) -> Option<(String, Vec<String>)> {
     let was = form.sent(&value_before(&setting.name))?;
     let values = sent_values(form, setting);
     (values.join(" ") != was).then(|| (setting.name.clone(), values))
 }
 
-/// Values of a setting in a form that was sent.
+/// Reads a setting's values from the submitted form.
 fn sent_values(form: &Fields, setting: &RoomSetting) -> Vec<String> {
     match setting.kind {
         RoomSettingKind::Flag => vec![SWITCH[usize::from(form.is_set(&setting.name))].to_owned()],
@@ -102,7 +102,7 @@ fn sent_values(form: &Fields, setting: &RoomSetting) -> Vec<String> {
     }
 }
 
-/// Name of the field with the value of a setting when the form was opened.
+/// Returns the name of the hidden field that holds a setting's original value.
 fn value_before(name: &str) -> String {
     format!("was:{name}")
 }
@@ -128,7 +128,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
 }
 
 impl SettingField {
-    /// A field with the value that a form has sent, or with the present one.
+    /// Builds the control from the submitted value, falling back to the setting's current value.
     fn new(form: &Fields, setting: RoomSetting) -> Self {
         let (was, values) = match form.sent(&value_before(&setting.name)) {
             Some(was) => (was.to_owned(), sent_values(form, &setting)),
@@ -145,7 +145,7 @@ impl SettingField {
             .zip(setting.option_labels)
             .map(choice)
             .collect();
-        // A number may differ from those that the room suggests.
+        // A numeric setting may have a value that is not among the suggested options.
         if setting.kind == RoomSettingKind::Choice && choices.iter().all(|choice| !choice.is_selected) {
             choices.extend(values.iter().map(|value| Choice {
                 value: value.clone(),
@@ -153,6 +153,7 @@ impl SettingField {
                 is_selected: true,
             }));
         }
+
         Self {
             label: translate_label(&setting.label),
             is_switch: setting.kind == RoomSettingKind::Flag,

@@ -1,4 +1,4 @@
-//! `/rooms/{room}/visits`: who was in a chat room, and when.
+//! `/rooms/{room}/visits`: a room's join and leave history.
 
 use askama::Template;
 use ops::{
@@ -28,10 +28,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "room_visits.html")]
 struct Page {
     frame: Frame,
-    /// `None` if the room has ended.
+    /// `None` if the room no longer exists.
     nav: Option<RoomNav>,
     path: String,
-    /// Contents of the search form.
+    /// This and the next two fields repopulate the search form.
     with: String,
     since: String,
     until: String,
@@ -39,10 +39,9 @@ struct Page {
     error: Option<String>,
 }
 
-/// Visits per page.
 const PAGE: u32 = 100;
 
-/// Path of the page for a room.
+/// Returns the path of a room's visit history.
 pub(super) fn path(room: &str) -> String {
     format!("{}/visits", super::room::path(room))
 }
@@ -51,7 +50,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Shows visits. The audit log records who searched.
+/// Searches the visit history. The search is recorded in the audit log.
 async fn search(request: PageRequest) -> Answer {
     let MessageSearch {
         with,

@@ -1,4 +1,4 @@
-//! `/rooms/{room}/webhooks`: secret addresses at which programs post to a chat room.
+//! `/rooms/{room}/webhooks`: incoming webhooks, the secret URLs through which external tools post to a room.
 
 use askama::Template;
 use ops::{
@@ -28,7 +28,7 @@ struct Page {
     frame: Frame,
     nav: RoomNav,
     webhooks: Vec<RoomWebhook>,
-    /// A new address. It is shown only now.
+    /// A newly created webhook's URL, which is shown only once.
     created: Option<String>,
     error: Option<String>,
 }
@@ -37,7 +37,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
-/// Adds a webhook, or removes one.
+/// Adds or removes a webhook.
 async fn change(request: PageRequest) -> Answer {
     let (room, name) = (request.param("room").to_owned(), request.form.get("name"));
     let created = match request.form.raw("act") {

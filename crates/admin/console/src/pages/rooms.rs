@@ -1,4 +1,4 @@
-//! `/rooms`: the chat rooms, and the form for a new one.
+//! `/rooms`: lists and creates rooms.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -38,16 +38,16 @@ struct Page {
     params: ListQuery,
     columns: Vec<Column>,
     rooms: Vec<Room>,
-    /// Whether the server has no rooms at all.
+    /// Whether MUC is disabled on this server.
     is_off: bool,
     paging: Paging,
 }
 
-/// Fields of the query string.
+/// The list's filters and sort order, parsed from the query string.
 struct ListQuery {
-    /// Part of the name or title. Empty: all rooms.
+    /// Substring of the name or title. Empty matches all rooms.
     text: String,
-    /// Empty: all hosts.
+    /// Empty matches all hosts.
     host: String,
     is_without_owner: bool,
     is_without_archive: bool,
@@ -70,7 +70,6 @@ struct NewPage {
     error: Option<String>,
 }
 
-/// Rooms per page.
 const PAGE: u32 = 50;
 const ORDERS: [(&str, RoomOrder, Label); 4] = [
     ("name", RoomOrder::Name, Label("Room")),
@@ -78,9 +77,9 @@ const ORDERS: [(&str, RoomOrder, Label); 4] = [
     ("message", RoomOrder::LastMessage, Label("Last message")),
     ("made", RoomOrder::Created, Label("Created")),
 ];
-/// Value of the field that shows only rooms without an owner.
+/// Value of the `owner` parameter that selects rooms without an owner.
 const WITHOUT_OWNER: &str = "none";
-/// Value of the field that shows only rooms without an archive.
+/// Value of the `archive` parameter that selects rooms without an archive.
 const WITHOUT_ARCHIVE: &str = "off";
 
 async fn page(request: PageRequest) -> Answer {
@@ -143,7 +142,7 @@ impl ListQuery {
 
     fn column(&self, (name, by, label): (&'static str, RoomOrder, Label)) -> Column {
         let is_this = name == self.order;
-        // The fullest rooms always come first.
+        // Sorting by occupants is always descending.
         let is_one_way = by == RoomOrder::Occupants;
         Column {
             label,
@@ -153,12 +152,10 @@ impl ListQuery {
     }
 }
 
-/// The form for a new room.
 async fn new(request: PageRequest) -> Answer {
     show_new(&request, None).await
 }
 
-/// Creates the room.
 async fn add(request: PageRequest) -> Answer {
     let form = &request.form;
     let title = Some(form.get("title")).filter(|title| !title.is_empty());
@@ -189,6 +186,7 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             }
         }
     }
+
     let owner = request.form.sent("owner").map(str::to_owned);
     let page = NewPage {
         frame: request.frame(t("New room")).await,

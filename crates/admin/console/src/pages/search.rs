@@ -1,4 +1,4 @@
-//! `/search`: the box on every page. It finds accounts, rooms, sessions, settings and pages.
+//! `/search`: global search across accounts, rooms, sessions, properties and console pages.
 
 use askama::Template;
 use ops::{
@@ -33,7 +33,7 @@ struct Page {
     sections: Vec<Section>,
 }
 
-/// Results of one kind.
+/// The results in one category.
 struct Section {
     title: Label,
     hits: Vec<Hit>,
@@ -43,11 +43,11 @@ struct Section {
 struct Hit {
     label: String,
     about: String,
-    /// Path of its page, if it has one.
+    /// Link target, if the result has a page.
     path: Option<String>,
 }
 
-/// Maximum number of hits of one kind.
+/// Maximum number of results per category.
 const HITS: u32 = 10;
 
 async fn page(request: PageRequest) -> Answer {
@@ -153,7 +153,7 @@ async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsErr
         label: room.jid,
     });
     Ok(Section {
-        title: Label("Visits of rooms that have ended"),
+        title: Label("Visits to former rooms"),
         hits: hits.collect(),
         more: None,
     })
@@ -189,13 +189,13 @@ async fn found_settings(request: &PageRequest, text: &str) -> Result<Section, Op
         label: row.label,
     });
     Ok(Section {
-        title: Label("Settings"),
+        title: Label("Properties"),
         hits: hits.collect(),
         more: more(total, address("/settings", &[("text", text)])),
     })
 }
 
-/// Link to the other hits.
+/// Returns a link to the remaining results, if there are any.
 fn more(total: usize, path: String) -> Option<Hit> {
     let rest = total.checked_sub(HITS as usize).filter(|rest| *rest > 0)?;
     Some(Hit {

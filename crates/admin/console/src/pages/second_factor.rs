@@ -1,4 +1,4 @@
-//! `/me/second-factor`: setup and removal of the user's second factor.
+//! `/me/second-factor`: enrollment in and removal of two-factor authentication (2FA).
 
 use askama::Template;
 use axum::{
@@ -46,11 +46,11 @@ struct Page {
 struct CodesPage {
     frame: Frame,
     codes: Vec<String>,
-    /// Whether these are the first codes, shown after the setup.
+    /// Whether the codes come from enrollment rather than regeneration.
     is_first: bool,
 }
 
-/// Shows the new secret to confirm, or a button to start the setup.
+/// Shows the pending TOTP secret, or a button to start enrollment.
 async fn page(request: PageRequest) -> Answer {
     if request.user.has_second_factor {
         return Ok(Redirect::to("/me").into_response());
@@ -63,7 +63,7 @@ async fn begin(request: PageRequest) -> Answer {
     Ok(Redirect::to("/me/second-factor").into_response())
 }
 
-/// Checks the first code, and shows the recovery codes. They are never shown again.
+/// Verifies the first TOTP code and displays the recovery codes, which cannot be shown again.
 async fn confirm(request: PageRequest) -> Answer {
     let code = request.form.raw("code");
     match request.call(ConfirmSecondFactor { code: code.to_owned() }).await {
@@ -87,7 +87,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let enrolment = request.call(ShowEnrolment).await?;
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
-        frame: request.frame(t("Set up a second factor")).await,
+        frame: request.frame(t("Set up two-factor authentication")).await,
         picture: enrolment.as_ref().and_then(|enrolment| qr_code::of(&enrolment.uri)),
         enrolment,
         is_required: request.user.is_factor_required,

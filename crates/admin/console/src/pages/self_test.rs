@@ -1,4 +1,4 @@
-//! `/self-test`: the steps of the last self-test of each host, and the button that runs it.
+//! `/self-test`: shows each host's latest self-test results and runs the test on demand.
 
 use askama::Template;
 use ops::{
@@ -38,5 +38,5 @@ async fn page(request: PageRequest) -> Answer {
 
 async fn run(request: PageRequest) -> Answer {
     request.call(RunSelfTest {}).await?;
-    Ok(request.done("/self-test", Label("The self-test has run.")))
+    Ok(request.done("/self-test", Label("The self-test has finished.")))
 }

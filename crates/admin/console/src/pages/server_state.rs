@@ -1,4 +1,4 @@
-//! State of a server as text. The pages of the cluster and of a server show the same.
+//! Formats a node's state consistently for the overview, cluster and node pages.
 
 use jiff::Timestamp;
 use ops::{
@@ -12,22 +12,23 @@ use crate::{
     language::{t, t2, translate_message},
 };
 
-/// Path of a server's page. It uses the name, because a server gets a new number at each start.
+/// Returns the path of a node's page. Uses the name, because the node ID changes on every start.
 pub(super) fn path(info: &Node) -> String {
     format!("/cluster/nodes/{}", segment(&info.link_name))
 }
 
-/// Whether the server does not report any more.
+/// Returns whether the node has stopped reporting.
 pub(super) fn is_silent(info: &Node) -> bool {
     info.state == NodeState::Silent
 }
 
-/// Severity (`good`, `warn`, `bad` or `calm`) and text. `is_clustered`: clustering is on.
+/// Returns the severity (`good`, `warn`, `bad` or `calm`) and label for a node's state. `is_clustered` indicates
+/// whether clustering is enabled.
 pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     let (severity, state) = describe_membership(info, is_clustered, now);
     match (severity, info.slow.map(|slow| slow.waits_for)) {
-        ("good" | "calm", Some(SlowCause::Processor)) => ("warn", t("slow: waits for the processor").to_owned()),
-        ("good" | "calm", Some(SlowCause::Database)) => ("warn", t("slow: waits for the database").to_owned()),
+        ("good" | "calm", Some(SlowCause::Processor)) => ("warn", t("slow: waiting for CPU").to_owned()),
+        ("good" | "calm", Some(SlowCause::Database)) => ("warn", t("slow: waiting for the database").to_owned()),
         _ => (severity, state),
     }
 }
@@ -35,25 +36,25 @@ pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
 fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     match info.state {
         NodeState::Member if info.voter.is_some() => ("good", t("live").to_owned()),
-        NodeState::Member => ("warn", t("not in any cluster known to this server").to_owned()),
+        NodeState::Member => ("warn", t("not in any cluster known to this node").to_owned()),
         NodeState::Alone if is_clustered => ("warn", t("not in the cluster").to_owned()),
         NodeState::Alone => ("calm", t("standalone").to_owned()),
         NodeState::Joining => ("warn", t("joining").to_owned()),
         NodeState::Fenced => (
             "bad",
-            t("cut off: serves no clients until it has joined again").to_owned(),
+            t("fenced: not serving clients until it rejoins").to_owned(),
         ),
         NodeState::Draining => ("warn", t("draining").to_owned()),
-        NodeState::Unknown => ("warn", t("unknown: runs a newer version").to_owned()),
+        NodeState::Unknown => ("warn", t("unknown: running a newer version").to_owned()),
         NodeState::Silent => ("bad", format::silence(info.silent_secs, now)),
     }
 }
 
-/// Message of an error that concerns this server, with its name instead of its number.
+/// Formats an error about this node, identifying the node by name rather than by ID.
 pub(super) fn explain(info: &Node, error: &OpsError) -> String {
     match error {
         OpsError::NoAnswer { node, why, .. } if *node == info.id => {
-            t2("{0} does not answer: {1}", &info.name, translate_message(why))
+            t2("{0} is not responding: {1}", &info.name, translate_message(why))
         }
         error => translate_message(error),
     }

@@ -1,4 +1,4 @@
-//! `/sessions/one`: one session with live updates, and the stanza inspector for owners.
+//! `/sessions/one`: a live view of one session, plus the stanza inspector for owners.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// The part of the page with live updates.
+/// The live-updated part of the page.
 #[derive(Template)]
 #[template(path = "session_live.html")]
 struct View {
@@ -56,17 +56,17 @@ struct View {
     node: String,
     acks: &'static str,
     idle: String,
-    /// Reason why the session is not shown any more.
+    /// The error to show if the session is no longer available.
     gone: Option<String>,
 }
 
-/// State of the inspector.
+/// The stanza inspector's status and controls.
 #[derive(Template)]
 #[template(path = "inspection.html")]
 struct InspectionView {
     jid: String,
     csrf: String,
-    /// Remaining time as text; `None` while it is off.
+    /// Formatted time remaining, or `None` if the inspector is not running.
     left: Option<String>,
     shows_text: bool,
     minutes_max: u32,
@@ -79,10 +79,9 @@ struct Stanzas<'a> {
     stanzas: &'a [InspectedStanza],
 }
 
-/// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Path of a session's page.
+/// Returns the URL of a session's page.
 pub(crate) fn path(jid: &str) -> String {
     address("/sessions/one", &[("jid", jid)])
 }
@@ -92,7 +91,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, &jid, None).await
 }
 
-/// Starts or ends the inspection.
+/// Starts or stops the stanza inspector.
 async fn inspect(request: PageRequest) -> Answer {
     let jid = request.form.raw("jid");
     let result = match request.form.raw("to") {
@@ -109,7 +108,7 @@ async fn inspect(request: PageRequest) -> Answer {
         }
         "end" => request.call(EndInspection { jid: jid.to_owned() }).await,
         _ => {
-            let why = t("An inspection can only begin or end. Nothing was done.");
+            let why = t("Invalid inspector action. No changes were made.");
             return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
         }
     };
@@ -139,7 +138,7 @@ async fn show(request: &PageRequest, jid: &str, wrong: Option<OpsError>) -> Answ
     Ok((status, rendered(&page)).into_response())
 }
 
-/// Stanzas captured after this number. `None` if the user may not use the inspector.
+/// Fetches the stanzas captured after sequence number `after`. Returns `None` if the user may not use the inspector.
 async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Inspected> {
     if !request.may::<ReadInspection>() {
         return None;
@@ -153,9 +152,10 @@ async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Insp
     Some(inspected.unwrap_or_default())
 }
 
-/// One browser's page as last sent.
+/// Live update state for one browser, including the HTML last sent for each element.
 struct Live {
     jid: String,
+    /// Sequence number of the last stanza sent to the browser.
     seen: u64,
     view: String,
     inspection: String,
@@ -201,6 +201,7 @@ impl Source for Live {
                 );
             }
         }
+
         let Some(inspected) = inspected else { return };
         let view = InspectionView::of(request, &self.jid, &inspected);
         updates.put("inspection", &view, &mut self.inspection);
@@ -210,7 +211,7 @@ impl Source for Live {
                 let stanzas = &inspected.stanzas;
                 updates.add("stanzas", &Stanzas { stanzas });
             }
-            // A new inspection numbers its stanzas from the beginning.
+            // The next inspection restarts its sequence numbers.
             None if inspected.left_secs.is_none() => self.seen = 0,
             None => {}
         }
@@ -223,9 +224,9 @@ impl View {
         Self {
             node: name(on.node),
             acks: match session.acks {
-                Acks::Off => t("off: stanzas can get lost"),
-                Acks::On => t("on: stanzas are acknowledged"),
-                Acks::Resumable => t("on: stanzas are acknowledged, and the client may resume the session"),
+                Acks::Off => t("disabled: stanzas may be lost"),
+                Acks::On => t("enabled: stanzas are acknowledged"),
+                Acks::Resumable => t("enabled: stanzas are acknowledged, and the client can resume the session"),
             },
             idle: format::span(format::secs_between(session.heard_at, Timestamp::now())),
             session,

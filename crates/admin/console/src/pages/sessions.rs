@@ -1,4 +1,4 @@
-//! `/sessions`: client sessions on all servers of the cluster.
+//! `/sessions`: client sessions across all cluster nodes.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -40,6 +40,7 @@ struct Page {
     columns: Vec<Column>,
     rows: Vec<Row>,
     total: u64,
+    /// One error message for each node that did not respond.
     silent: Vec<String>,
     paging: Paging,
     error: Option<String>,
@@ -47,7 +48,7 @@ struct Page {
 
 struct Row {
     session: SessionInfo,
-    /// Real name of its user.
+    /// The user's full name.
     person: Option<String>,
     path: String,
     node: String,
@@ -55,19 +56,20 @@ struct Row {
     idle: String,
 }
 
-/// A column heading. Most of them sort the list.
+/// A column header.
 struct Column {
     label: Label,
+    /// The URL that sorts by this column, or `None` if it is not sortable.
     address: Option<String>,
     /// Value of `aria-sort`.
     sort: &'static str,
 }
 
-/// The search fields of the query string.
+/// The list's filters and sort order, parsed from the query string.
 struct SessionQuery {
     text: String,
     host: String,
-    /// Name of a server for links, or its node number. Empty: all servers.
+    /// A node's link name or ID. Empty matches all nodes.
     node: String,
     node_id: Option<u64>,
     only: &'static str,
@@ -76,9 +78,8 @@ struct SessionQuery {
     filter: SessionFilter,
 }
 
-/// Sessions per page.
 const PAGE: u32 = 50;
-/// Reason that clients receive when their session is closed here.
+/// The reason sent to clients whose sessions are closed from this page.
 const REASON: &str = "closed by an operator";
 const KINDS: [(&str, StateFilter, Label); 6] = [
     ("", StateFilter::All, Label("all sessions")),
@@ -86,7 +87,7 @@ const KINDS: [(&str, StateFilter, Label); 6] = [
     (
         "unavailable",
         StateFilter::Unavailable,
-        Label("clients that are not available"),
+        Label("unavailable clients"),
     ),
     ("inactive", StateFilter::Inactive, Label("inactive clients")),
     ("away", StateFilter::Away, Label("disconnected clients")),
@@ -94,7 +95,7 @@ const KINDS: [(&str, StateFilter, Label); 6] = [
 ];
 const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
     (Label("Session"), "", Some(SessionOrder::Jid)),
-    (Label("Server"), "server", None),
+    (Label("Node"), "server", None),
     (Label("Presence"), "priority", Some(SessionOrder::Priority)),
     (Label("Stanzas"), "stanzas", Some(SessionOrder::Stanzas)),
     (Label("Last activity"), "heard", Some(SessionOrder::Heard)),
@@ -105,7 +106,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-/// Closes the selected sessions, or the one whose button was pressed.
+/// Closes the selected sessions, or the single session whose button was clicked.
 async fn close(request: PageRequest) -> Answer {
     let one = request.form.raw("one");
     let chosen = if one.is_empty() {
@@ -117,6 +118,7 @@ async fn close(request: PageRequest) -> Answer {
         let why = t("select the sessions to close").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
+
     let mut failed = None;
     for &jid in &chosen {
         if let Err(error) = request
@@ -146,15 +148,17 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             filter: params.filter.clone(),
         })
         .await?;
+
     let now = Timestamp::now();
-    let last = found.sessions.last().filter(|_| found.next.is_some());
+    let last = if found.next.is_some() { found.sessions.last() } else { None };
     let next = last.map(|on| format!("{}:{}", params.filter.place(&on.info), on.info.jid));
     let url = |after: &str| params.address(params.order, params.direction, &[("after", after)]);
     let paging = request
         .paging("after", PAGE, next, url)
         .with_total(found.sessions.len(), found.total, false);
+
     let jids = found.sessions.iter().map(|on| on.info.jid.clone()).collect();
-    // The list is of use also while the database is away.
+    // Ignore errors so that the list stays usable during a database outage.
     let people = request.call(ListPeople { jids }).await.unwrap_or_default();
     let rows = found.sessions.into_iter().map(|on| Row {
         person: on
@@ -168,6 +172,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         idle: format::span(format::secs_between(on.info.heard_at, now)),
         session: on.info,
     });
+
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(t("Sessions")).await,
@@ -205,7 +210,7 @@ impl SessionQuery {
         let (_, order, by) = sorted.unwrap_or(COLUMNS[0]);
         let is_down = query.raw("direction") == "down";
         let (text, host) = (query.get("text"), query.get("host"));
-        // The cursor has the sort value and the address of the last session before the page.
+        // The cursor is the sort key and JID of the last session on the previous page.
         let (place, after) = query.raw("after").split_once(':').unwrap_or_default();
         Self {
             filter: SessionFilter {
@@ -256,7 +261,7 @@ impl SessionQuery {
     }
 }
 
-/// The selected server: its name for links, and its number. An unknown name selects none.
+/// Resolves the node filter to a link name and ID. An unknown name disables the filter.
 fn selected_server(text: &str, names: &[Node]) -> (String, Option<u64>) {
     let number = text.parse().ok();
     let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == number;
@@ -267,12 +272,14 @@ fn selected_server(text: &str, names: &[Node]) -> (String, Option<u64>) {
     }
 }
 
-/// The servers with their names. Administrators of a single host may not see them, and get numbers instead.
+/// Lists the nodes for name lookups. Returns an empty list for host administrators, who may not list nodes and see IDs
+/// instead.
 pub(super) async fn node_names(request: &PageRequest) -> Vec<Node> {
     request.call(ListNodes {}).await.map(|it| it.nodes).unwrap_or_default()
 }
 
+/// Returns a node's name, falling back to its ID.
 pub(super) fn name(names: &[Node], node: u64) -> String {
     let named = names.iter().find(|info| info.id == node);
-    named.map_or_else(|| t1("server {0}", node), |info| info.name.clone())
+    named.map_or_else(|| t1("node {0}", node), |info| info.name.clone())
 }

@@ -1,4 +1,4 @@
-//! Two administrators who change the same setting: the second one is told of the first change before it is replaced.
+//! Detects concurrent edits to a property, so that an administrator is warned before overwriting another's change.
 
 use ops::{
     Page,
@@ -12,13 +12,15 @@ use crate::{
     setting_field::{in_words, plain, value_before},
 };
 
-/// Text about the change of somebody else since the form was opened. None if there is none, or if it set the same value.
+/// Returns a warning if the property has changed since the form was loaded, unless it changed to the value being
+/// submitted.
 pub(super) async fn conflict(request: &PageRequest, id: &str, info: &Property, value: &str) -> Option<String> {
     let before = value_before(&request.form, id)?;
     let now = plain(&info.value.to_string());
     if info.is_secret || now == before || now == value {
         return None;
     }
+
     let history = request
         .call(ListPropertyChanges {
             name: Some(info.name.clone()),
@@ -29,11 +31,11 @@ pub(super) async fn conflict(request: &PageRequest, id: &str, info: &Property, v
     let last = history.ok().and_then(|changes| changes.into_iter().next());
     Some(match last {
         Some(change) => t3(
-            "{0} changed this to “{1}” at {2}. Save again to replace it.",
+            "{0} changed this to “{1}” at {2}. Save again to overwrite it.",
             change.actor,
             in_words(info, &info.value),
             format::time(&change.at),
         ),
-        None => t("This has changed since you opened this page. Save again to replace it.").to_owned(),
+        None => t("This value has changed since you opened the page. Save again to overwrite it.").to_owned(),
     })
 }

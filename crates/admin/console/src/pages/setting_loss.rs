@@ -1,4 +1,4 @@
-//! Warning before a lower age limit is saved, because it deletes data permanently.
+//! Requires confirmation before shortening a retention period, which permanently deletes data.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -15,7 +15,7 @@ use crate::{
     setting_field::{confirmation_field, sent_value},
 };
 
-/// A form that is sent again to confirm it.
+/// A confirmation page that resubmits the original form.
 #[derive(Template)]
 #[template(path = "setting_loss.html")]
 struct Page<'a> {
@@ -25,7 +25,7 @@ struct Page<'a> {
     text: String,
 }
 
-/// Warning about messages that the new value deletes. None if there are none, or if the form confirms this value.
+/// Returns a warning if the submitted value would delete messages and the user has not yet confirmed it.
 pub(super) fn loss(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
     let value = sent_value(&request.form, id, info)?;
     let (before, days) = (info.value.as_int()?, value.parse::<i64>().ok()?);
@@ -41,8 +41,7 @@ pub(super) fn loss(request: &PageRequest, id: &str, info: &Property) -> Option<S
     ))
 }
 
-/// Checks that a change deletes nothing, or that its form was sent with a confirmation. Otherwise, the response asks
-/// for one.
+/// Succeeds if the edit deletes nothing or has been confirmed. Otherwise, rejects the request with a confirmation page.
 pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEdit<'_>) -> Result<(), Refusal> {
     if request.form.is_set("confirmed") {
         return Ok(());
@@ -52,6 +51,7 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
         Err(OpsError::DeletesMessages(days)) => days,
         Err(error) => return Err(error.into()),
     };
+
     let fields = request.form.iter().filter(|(name, _)| *name != "csrf");
     let page = Page {
         frame: request.frame(t("Delete archived messages?")).await,

@@ -1,4 +1,4 @@
-//! `/settings`: all settings that can be changed while the server runs, by topic, and a search for them.
+//! `/settings`: browses runtime properties by topic, and searches them.
 
 use askama::Template;
 use base::aliases::NameKind;
@@ -28,18 +28,18 @@ struct Page {
     frame: Frame,
     text: String,
     topics: Vec<TopicRow>,
-    /// Settings that were found; without a search, those that differ from the default.
+    /// The search results or, without a query, the properties that have been changed.
     rows: Vec<SettingRow>,
 }
 
 struct TopicRow {
     topic: &'static Topic,
     count: usize,
-    /// Number of settings that differ from the default.
+    /// Number of properties that have been changed.
     changed: usize,
 }
 
-/// A setting in a list.
+/// One row in a property list.
 pub(super) struct SettingRow {
     pub(super) label: String,
     pub(super) topic: &'static Topic,
@@ -58,26 +58,33 @@ async fn page(request: PageRequest) -> Answer {
         found(infos, &text)
     };
     Ok(rendered(&Page {
-        frame: request.frame(t("Settings")).await,
+        frame: request.frame(t("Properties")).await,
         text,
         topics,
         rows,
     }))
 }
 
-/// Words that people search for, with those that the texts have instead.
-const SYNONYMS: [(&str, &str); 7] = [
-    ("'", "’"),
-    ("e-mail", "mail"),
-    ("email", "mail"),
-    ("limits", "maximum"),
-    ("limit", "maximum"),
-    ("limits", "volume"),
-    ("limit", "volume"),
+/// Pairs of a search term and the wording that property descriptions may use instead.
+const SYNONYMS: [(&str, &str); 14] = [
+("'", "’"),
+("e-mail", "mail"),
+("email", "mail"),
+("limits", "maximum"),
+("limit", "maximum"),
+("limits", "volume"),
+("limit", "volume"),
+("limit", "quota"),
+("keep", "retention"),
+("retention", "keep"),
+("proxy", "proxies"),
+("ssl", "tls"),
+("2fa", "factor"),
+("letsencrypt", "acme"),
 ];
 
-/// Settings that have every word of this text in their label, help, topic or name, in any case. Those that have the
-/// text itself, or have it in their label, are first.
+/// Returns the properties whose label, description, topic or name contain every query term, ignoring case. Label
+/// matches and exact phrase matches rank first.
 pub(super) fn found(infos: Vec<Property>, text: &str) -> Vec<SettingRow> {
     let text = NameKind::Property.current(text.trim()).to_lowercase();
     let rows = infos.into_iter().map(SettingRow::of);
@@ -86,8 +93,7 @@ pub(super) fn found(infos: Vec<Property>, text: &str) -> Vec<SettingRow> {
     found.into_iter().map(|(_, row)| row).collect()
 }
 
-/// Place of a setting among the results of a search; the best is 0. `None` if it does not match. `text` is in lower
-/// case.
+/// Ranks a property against a lowercase query, with 0 as the best match. Returns `None` if it does not match.
 fn rank(row: &SettingRow, text: &str) -> Option<usize> {
     let help = translate_message(&row.info.description);
     let (label, topic) = (row.label.to_lowercase(), row.topic.title.translate());
@@ -101,11 +107,11 @@ fn rank(row: &SettingRow, text: &str) -> Option<usize> {
     matches.iter().position(|is_match| *is_match)
 }
 
-/// Whether a text has every word of `search`, or a synonym. Both are in lower case.
+/// Returns whether `text` contains every query term or one of its synonyms. Both arguments must be lowercase.
 fn has_words(text: &str, search: &str) -> bool {
     let has_synonym = |word: &str| {
-        let mut synonyms = SYNONYMS.iter().filter(|(said, _)| word.contains(*said));
-        synonyms.any(|(said, written)| text.contains(&word.replace(*said, written)))
+        let mut synonyms = SYNONYMS.iter().filter(|(term, _)| word.contains(*term));
+        synonyms.any(|(term, synonym)| text.contains(&word.replace(*term, synonym)))
     };
     let words = menu::search_words(search);
     words.into_iter().all(|word| text.contains(word) || has_synonym(word))

@@ -1,4 +1,4 @@
-//! `/settings/{topic}`: one form for the settings of a topic. If one value is wrong, nothing is saved.
+//! `/settings/{topic}`: a single form for all of a topic's properties. If any value is invalid, nothing is saved.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -33,20 +33,20 @@ struct Page {
     frame: Frame,
     topic: &'static Topic,
     fields: Vec<SettingField>,
-    /// Receiver of the last test mail.
+    /// The submitted recipient of the test email.
     receiver: String,
     error: Option<String>,
 }
 
-/// Reason why nothing was saved.
+/// The reason a submission failed.
 enum Refused {
-    /// Errors by name of the setting.
+    /// Validation errors, by property name.
     Wrong(BTreeMap<String, OpsError>),
-    /// Changes of somebody else, by name of the setting.
+    /// Warnings about concurrent edits, by property name.
     Conflicts(HashMap<String, String>),
-    /// Warnings about deleted data, by name of the setting.
+    /// Data loss warnings, by property name.
     Unconfirmed(HashMap<String, String>),
-    /// The test mail was not sent.
+    /// The test email could not be sent.
     Test(OpsError),
     Other(OpsError),
 }
@@ -55,7 +55,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, request.param("topic"), None).await
 }
 
-/// Shows the mail settings with the reason why the test mail was not sent.
+/// Shows the email properties along with the error from sending a test email.
 pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> Answer {
     show(request, "mail", Some(Refused::Test(error))).await
 }
@@ -81,12 +81,14 @@ async fn save(request: PageRequest) -> Answer {
         needs_restart |= info.needs_restart;
         values.push((info.name.clone(), value));
     }
+
     if !conflicts.is_empty() {
         return show(&request, slug, Some(Refused::Conflicts(conflicts))).await;
     }
     if !warnings.is_empty() {
         return show(&request, slug, Some(Refused::Unconfirmed(warnings))).await;
     }
+
     let (path, notice) = (format!("/settings/{slug}"), notice(values.len(), needs_restart));
     let refused = match request.call(SetProperties::of(values)).await {
         Ok(()) => return Ok(request.done(&path, notice)),
@@ -99,22 +101,22 @@ async fn save(request: PageRequest) -> Answer {
 fn notice(changed: usize, needs_restart: bool) -> Label {
     match (changed, needs_restart) {
         (0, _) => Label("No changes to save."),
-        (_, true) => Label("The settings were saved. Some take effect after a restart."),
-        (_, false) => Label("The settings were saved."),
+        (_, true) => Label("The properties were saved. Some take effect after a restart."),
+        (_, false) => Label("The properties were saved."),
     }
 }
 
-/// The topic with this name in paths, with its properties.
+/// Looks up a topic by slug and returns it with its properties in display order.
 async fn of_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<Property>), Refusal> {
     let mut infos = request.call(ListProperties::default()).await?.properties;
     let topic = Topic::find(slug);
     infos.retain(|info| topic.is_some_and(|topic| Topic::of(&info.name).slug == topic.slug));
     infos.sort_by_key(|info| info.place);
-    match topic.filter(|_| !infos.is_empty()) {
-        Some(topic) => Ok((topic, infos)),
-        None => Err(Refusal::new(
+    match topic {
+    Some(topic) if !infos.is_empty() => Ok((topic, infos)),
+    _ => Err(Refusal::new(
             StatusCode::NOT_FOUND,
-            t("There are no settings of this name."),
+            t("Property topic not found."),
         )),
     }
 }
@@ -125,18 +127,18 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> An
         None => (StatusCode::OK, None),
         Some(Refused::Other(error)) => (error_page::status(error), Some(translate_message(error))),
         Some(Refused::Test(error)) => {
-            let text = t1("The test mail was not sent: {0}.", translate_message(error));
+            let text = t1("Could not send the test email: {0}.", translate_message(error));
             (error_page::status(error), Some(text))
         }
         Some(Refused::Wrong(errors)) => {
             let text = n(
-                "Nothing was saved: one field is wrong.|Nothing was saved: {0} fields are wrong.",
+                "Nothing was saved: one field is invalid.|Nothing was saved: {0} fields are invalid.",
                 errors.len() as u64,
             );
             (StatusCode::UNPROCESSABLE_ENTITY, Some(text))
         }
         Some(Refused::Conflicts(_)) => {
-            let text = t("Nothing was saved yet: somebody else has changed the same settings.");
+            let text = t("Nothing was saved yet: another administrator changed the same properties.");
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
         Some(Refused::Unconfirmed(_)) => {
@@ -144,6 +146,7 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> An
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
     };
+
     let fields = infos.into_iter().map(|info| field(info, request, refused.as_ref()));
     let page = Page {
         frame: request.frame(topic.title.translate()).await,
@@ -164,10 +167,11 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
             .info
             .pinned_by
             .as_ref()
-            .map(|by| t1("This value is locked by {0}. Change it there.", by)),
-        PropertySource::Node => Some(t("This server has its own value. Change it on the setting’s page.").to_owned()),
+            .map(|by| t1("This value is pinned by {0}. Change it there.", by)),
+        PropertySource::Node => Some(t("This node overrides the value. Change it on the property’s page.").to_owned()),
         PropertySource::Default | PropertySource::Cluster => None,
     };
+
     let Some(refused) = refused else {
         return field;
     };
@@ -178,7 +182,7 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
         Refused::Conflicts(conflicts) => {
             if let Some(text) = conflicts.get(&name) {
                 field.error = Some(text.clone());
-                // The user has been told of this value, so the form can replace it.
+                // The user has now seen the conflicting value, so let the next submission overwrite it.
                 field.was = now;
             }
         }

@@ -1,4 +1,5 @@
-//! `/sources/edit`: the form of one source of accounts, with its test. The fields come from the settings of its kind.
+//! `/sources/edit`: creates, edits and tests an authentication backend. The form is generated from the settings that
+//! the backend's kind declares.
 
 use askama::Template;
 use ops::{
@@ -37,20 +38,21 @@ struct Page {
     positions: Vec<Choice>,
     fields: Vec<SettingField>,
     more_fields: Vec<SettingField>,
-    /// Whether one of `more_fields` differs from its default.
+    /// Whether any of `more_fields` differs from its default.
     has_more: bool,
-    /// Addresses that a provider of single sign-on must know.
+    /// Redirect URIs to register with the identity provider.
     callbacks: Vec<String>,
+    /// The username to test with.
     person: String,
     report: Option<SourceReport>,
     error: Option<String>,
 }
 
-/// The source that a request is about.
+/// The backend being created or edited.
 struct Edited {
     source: Source,
     is_new: bool,
-    /// Names of the host's other sources, in their order.
+    /// Names of the host's other backends, in priority order.
     others: Vec<String>,
 }
 
@@ -66,7 +68,7 @@ async fn save(request: PageRequest) -> Answer {
         Err(error) => Err(error),
     };
     match saved {
-        Ok(()) => Ok(request.done(&sources::path(&edited.source.host), Label("The source was saved."))),
+        Ok(()) => Ok(request.done(&sources::path(&edited.source.host), Label("The authentication backend was saved."))),
         Err(error) => show(&request, edited, Some(Err(error))).await,
     }
 }
@@ -95,7 +97,7 @@ async fn test(request: PageRequest) -> Answer {
 }
 
 impl Edited {
-    /// A request with a kind is about a new source.
+    /// Loads the named backend, or prepares a new one if the request specifies a kind.
     async fn find(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
         let ((_, host), name, kind) = (request.hosts().await?, fields.get("name"), fields.get("kind"));
         let mut all = request
@@ -113,6 +115,7 @@ impl Edited {
                 others: all.into_iter().map(|other| other.name).collect(),
             });
         }
+
         let comes_first = Kind::named(&kind).map_err(OpsError::Field)?.comes_first;
         let mut others: Vec<String> = all.into_iter().map(|other| other.name).collect();
         others.extend(others.is_empty().then(|| Source::LOCAL.to_owned()));
@@ -134,10 +137,10 @@ impl Edited {
         })
     }
 
-    /// The change that a form sends.
+    /// Parses the submitted form into a change to the backend.
     fn change(&self, form: &Fields) -> Result<SourceChange, OpsError> {
         if self.others.contains(&self.source.name) {
-            return Err(OpsError::Field(i18n::text!("another source has this name")));
+            return Err(OpsError::Field(i18n::text!("another backend already has this name")));
         }
         let sent = self.source.fields().into_iter().filter_map(|info| {
             let value = sent_value(form, &info.name, &info)?;
@@ -152,7 +155,7 @@ impl Edited {
 
     fn positions(&self, chosen: usize) -> Vec<Choice> {
         let after = self.others.iter().map(|other| match other.as_str() {
-            Source::LOCAL => t("After this server’s accounts").to_owned(),
+            Source::LOCAL => t("After local accounts").to_owned(),
             other => t1("After {0}", other),
         });
         let labels = [t("First").to_owned()].into_iter().chain(after);
@@ -165,7 +168,7 @@ impl Edited {
     }
 }
 
-/// Shows the form. After a test or an error, the fields keep what was typed.
+/// Renders the form, preserving the submitted values after a test or an error.
 async fn show(request: &PageRequest, edited: Edited, result: Option<Result<SourceReport, OpsError>>) -> Answer {
     let (source, form) = (&edited.source, &request.form);
     let field = |info: ops::properties::Property| {
@@ -178,6 +181,7 @@ async fn show(request: &PageRequest, edited: Edited, result: Option<Result<Sourc
     let is_changed = |field: &SettingField| {
         sent_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone()) != field.info.default.to_string()
     };
+
     let origins = [
         request.services().chat_page.origin(&source.host),
         request.origin.clone(),
@@ -189,11 +193,11 @@ async fn show(request: &PageRequest, edited: Edited, result: Option<Result<Sourc
             .await,
         positions: edited.positions(form.raw("position").parse().unwrap_or(source.position)),
         has_more: more_fields.iter().any(is_changed),
-        callbacks: origins
-            .into_iter()
-            .filter(|_| source.kind == "oidc")
-            .map(|origin| origin + sign_on::CALLBACK)
-            .collect(),
+        callbacks: if source.kind == "oidc" {
+        origins.into_iter().map(|origin| origin + sign_on::CALLBACK).collect()
+        } else {
+        Vec::new()
+        },
         person: form.get("test-person"),
         error: error.as_ref().map(translate_message),
         is_new: edited.is_new,

@@ -1,4 +1,4 @@
-//! `/sources`: the sources of accounts of a host, in their order.
+//! `/sources`: a host's authentication backends, in priority order.
 
 use askama::Template;
 use ops::{
@@ -24,7 +24,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Time for which the page waits for a comparison, in seconds.
+/// How long a request waits for a sync to finish before reporting it as still running.
 const WAIT_SECS: u64 = 10;
 
 #[derive(Template)]
@@ -46,7 +46,7 @@ async fn page(request: PageRequest) -> Answer {
         .await?
         .sources;
     Ok(rendered(&Page {
-        frame: request.frame(t("Sources of accounts")).await,
+        frame: request.frame(t("Authentication backends")).await,
         hosts,
         host,
         sources,
@@ -66,8 +66,8 @@ async fn compare(request: PageRequest) -> Answer {
         .await?
         .report
     {
-        Some(_) => Label("The comparison is complete. See the result below."),
-        None => Label("The comparison is running. Reload this page to see the result."),
+        Some(_) => Label("The sync is complete. See the result below."),
+        None => Label("The sync is running. Reload this page to see the result."),
     };
     Ok(request.done(&next, notice))
 }
@@ -76,15 +76,15 @@ async fn remove(request: PageRequest) -> Answer {
     let (host, name) = (request.form.get("host"), request.form.get("name"));
     let next = path(&host);
     request.call(RemoveSource { host, name }).await?;
-    Ok(request.done(&next, Label("The source was removed.")))
+    Ok(request.done(&next, Label("The authentication backend was removed.")))
 }
 
-/// Path of the page for a host.
+/// Returns the URL of a host's backend list.
 pub(crate) fn path(host: &str) -> String {
     address("/sources", &[("host", host)])
 }
 
-/// The name of a kind of source, for people.
+/// Returns the display name for a backend kind.
 pub(super) fn kind_label(kind: &str) -> String {
     Kind::named(kind).map_or_else(|_| kind.to_owned(), |kind| translate_message(kind.label))
 }

@@ -1,4 +1,4 @@
-//! `/statistics`: people, sessions and messages of a host over months, as charts and as a file.
+//! `/statistics`: a host's daily user, session and message counts, as charts or CSV.
 
 use std::time::Duration;
 
@@ -39,16 +39,16 @@ struct Page {
     host: String,
     days: u32,
     charts: Charts,
-    /// Address of the file with the same days.
+    /// URL of the CSV export for the same range.
     file: String,
 }
 
-/// Time ranges to choose from, in days.
+/// Selectable time ranges, in days.
 const RANGES: [(u32, Label); 3] = [(30, Label("30 days")), (90, Label("90 days")), (365, Label("one year"))];
 const DAY: Duration = Duration::from_hours(24);
 const CSV_HEAD: &str = "day,active_accounts,new_accounts,messages,sessions\r\n";
 
-/// Selection in the query string.
+/// The host and range selected in the query string, with their statistics.
 struct Shown {
     hosts: Vec<String>,
     host: String,

@@ -1,4 +1,4 @@
-//! `/abuse/strangers`: the policy of each host for the messages of strangers.
+//! `/abuse/strangers`: each host's policy for messages from strangers.
 
 use askama::Template;
 use ops::{
@@ -34,7 +34,7 @@ struct Row {
     choices: Vec<Choice>,
 }
 
-/// A policy in a list to choose from.
+/// An option in the policy selector.
 pub(super) struct Choice {
     pub(super) value: &'static str,
     pub(super) label: &'static str,
@@ -48,7 +48,7 @@ async fn page(request: PageRequest) -> Answer {
         choices: choices(Some(host.strangers)),
     };
     Ok(rendered(&Page {
-        frame: request.frame(t("Messages of strangers")).await,
+        frame: request.frame(t("Messages from strangers")).await,
         rows: hosts.into_iter().map(row).collect(),
     }))
 }
@@ -67,7 +67,7 @@ async fn set(request: PageRequest) -> Answer {
     Ok(request.done("/abuse/strangers", Label("The policy was saved.")))
 }
 
-/// All policies.
+/// Returns an option for every policy.
 pub(super) fn choices(chosen: Option<StrangerPolicy>) -> Vec<Choice> {
     let choice = |policy: StrangerPolicy| Choice {
         value: policy.as_str(),
@@ -80,9 +80,9 @@ pub(super) fn choices(chosen: Option<StrangerPolicy>) -> Vec<Choice> {
 pub(super) fn label(policy: StrangerPolicy) -> &'static str {
     match policy {
         StrangerPolicy::Deliver => t("Deliver all"),
-        StrangerPolicy::HoldRemote => t("Hold if from other servers"),
+        StrangerPolicy::HoldRemote => t("Hold if from a remote server"),
         StrangerPolicy::Hold => t("Hold all"),
-        StrangerPolicy::RefuseRemote => t("Refuse if from other servers"),
-        StrangerPolicy::Refuse => t("Refuse all"),
+        StrangerPolicy::RefuseRemote => t("Reject if from a remote server"),
+        StrangerPolicy::Refuse => t("Reject all"),
     }
 }

@@ -1,4 +1,4 @@
-//! `/tokens`: tokens for the REST API.
+//! `/tokens`: lists, creates and revokes REST API tokens.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -33,7 +33,7 @@ struct Page {
     frame: Frame,
     rows: Vec<TokenInfo>,
     roles: Vec<Choice>,
-    /// A new token. It is shown only now.
+    /// A newly created token, which is shown only once.
     created: Option<String>,
     name: String,
     days: String,
@@ -43,7 +43,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// Result of a form.
+/// The result of a form submission.
 enum Outcome {
     Nothing,
     Created(String),
@@ -51,19 +51,19 @@ enum Outcome {
     Failed(OpsError),
 }
 
-/// Maximum lifetime of a token in days: ten years.
+/// Maximum token lifetime (ten years).
 const DAYS_MAX: i64 = 3_650;
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, Outcome::Nothing).await
 }
 
-/// Creates a token. The response itself shows it: there is no redirect, because the token is not stored.
+/// Creates a token. Renders the page instead of redirecting, because the token is not stored.
 async fn add(request: PageRequest) -> Answer {
     let Some(role) = roles::read(&request.form) else {
         return Err(Refusal::new(
             StatusCode::BAD_REQUEST,
-            t("There is no such role. Nothing was done."),
+            t("Unknown role. No changes were made."),
         ));
     };
     let Ok(expires_at) = expiry(&request.form.get("days")) else {
@@ -76,8 +76,10 @@ async fn add(request: PageRequest) -> Answer {
         .filter(|it| !it.is_empty())
         .map(str::to_owned)
         .collect();
+
     let (role, host) = RoleName::of(&role);
-    // The first role in the list is chosen unless the user chooses one. With scopes, they say what the token may do.
+    // The form preselects the read-only role. If scopes are given, treat that default as no role, so that the scopes
+    // alone define the token's permissions.
     let role = (scopes.is_empty() || role != RoleName::ReadOnly).then_some(role);
     let params = CreateToken {
         name: request.form.get("name"),
@@ -101,7 +103,7 @@ async fn revoke(request: PageRequest) -> Answer {
     }
 }
 
-/// Expiry time of a token with this lifetime in days. `None` for an empty field: it does not expire.
+/// Converts a lifetime in days to an expiry time. An empty field yields `None`, meaning no expiry.
 fn expiry(days: &str) -> Result<Option<Timestamp>, ()> {
     match days.parse() {
         _ if days.is_empty() => Ok(None),
@@ -125,6 +127,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         days_error: None,
         error: None,
     };
+
     let mut status = StatusCode::OK;
     match outcome {
         Outcome::Nothing => page.days = "90".to_owned(),

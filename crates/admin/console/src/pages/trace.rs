@@ -1,4 +1,4 @@
-//! `/trace`: "Where is my message?" The way of each message between two addresses, without its text.
+//! `/trace`: delivery traces for the messages between two JIDs. Message bodies are never shown.
 
 use askama::Template;
 use i18n::text;
@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "trace.html")]
 struct Page {
     frame: Frame,
-    /// Contents of the form.
+    /// This and the next three fields repopulate the search form.
     from: String,
     to: String,
     day: String,
@@ -40,7 +40,7 @@ struct Page {
     error: Option<String>,
 }
 
-/// Path of the page, with an address in the form.
+/// Returns the page's URL with the recipient prefilled.
 pub(crate) fn path(to: &str) -> String {
     crate::fields::address("/trace", &[("to", to)])
 }
@@ -49,7 +49,7 @@ async fn page(request: PageRequest) -> Answer {
     show(&request, &request.query, None).await
 }
 
-/// Shows the messages. The audit log records who searched.
+/// Looks up delivery traces. The search is recorded in the audit log.
 async fn search(request: PageRequest) -> Answer {
     let found = match read_search(&request.form) {
         Ok(search) => request.call(search).await,
@@ -60,12 +60,12 @@ async fn search(request: PageRequest) -> Answer {
 
 fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     let (day, time) = (form.get("day"), form.get("time"));
-    // The form begins with the present day.
+    // The form is prefilled with today's date, so that date without a time counts as unspecified.
     let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None
     } else {
         let at = format::read_time(&format!("{day}T{time}"));
-        Some(at.ok_or_else(|| OpsError::Field(text!("enter a day and a time, such as 2026-11-28 and 14:30")))?)
+        Some(at.ok_or_else(|| OpsError::Field(text!("enter a date and a time, such as 2026-11-28 and 14:30")))?)
     };
     Ok(TraceMessages {
         from: form.get("from"),
@@ -80,7 +80,7 @@ async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<Messa
         .map_or_else(|error| (None, Some(error)), |it| (it, None));
     let now = Timestamp::now();
     let page = Page {
-        frame: request.frame(t("Where is my message?")).await,
+        frame: request.frame(t("Delivery trace")).await,
         from: fields.get("from"),
         to: fields.get("to"),
         day: Some(fields.get("day"))
@@ -98,7 +98,7 @@ fn has_failed_push(message: &MessageTrace) -> bool {
     message.steps.iter().any(|step| step.step == "push-failed")
 }
 
-/// Class of the dot before an outcome.
+/// Returns the CSS class for an outcome's status dot.
 fn dot(outcome: &TraceOutcome) -> &'static str {
     match outcome.severity() {
         Severity::Good => "good",

@@ -1,4 +1,4 @@
-//! `/accounts/{address}/vcard`: the vCard of an account (XEP-0054).
+//! `/accounts/{address}/vcard`: views and edits an account's vCard (XEP-0054).
 
 use askama::Template;
 use ops::{
@@ -34,7 +34,6 @@ struct Page {
     error: Option<String>,
 }
 
-/// A field of the form.
 struct Field {
     name: &'static str,
     label: Label,
@@ -88,10 +87,10 @@ fn fields(card: &VcardFields) -> Vec<Field> {
         ("full_name", Label("Full name"), &card.full_name),
         ("nickname", Label("Nickname"), &card.nickname),
         ("email", Label("Email"), &card.email),
-        ("phone", Label("Telephone"), &card.phone),
-        ("organisation", Label("Organisation"), &card.organisation),
+        ("phone", Label("Phone"), &card.phone),
+        ("organisation", Label("Organization"), &card.organisation),
         ("title", Label("Title"), &card.title),
-        ("url", Label("Web page"), &card.url),
+        ("url", Label("Website"), &card.url),
         ("birthday", Label("Birthday"), &card.birthday),
         ("description", Label("Description"), &card.description),
     ]

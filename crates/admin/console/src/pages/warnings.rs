@@ -1,4 +1,4 @@
-//! `/warnings/…`: warnings on the overview, which each administrator can dismiss.
+//! `/warnings/…`: health warnings on the overview page, which each administrator can dismiss individually.
 
 use askama::Template;
 use jiff::Timestamp;
@@ -23,16 +23,16 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The list of warnings on the overview.
+/// The warnings section of the overview page.
 #[derive(Template)]
 #[template(path = "warnings.html")]
 pub(super) struct WarningsView {
     shown: Vec<Row>,
     dismissed: Vec<Row>,
-    /// Time of the last checks. `None`: no checks yet.
+    /// When the checks last ran, or `None` if they have not yet.
     checked: Option<Timestamp>,
     is_checking: bool,
-    /// Number of servers that are not ready because of their encryption key.
+    /// Number of nodes that are not ready because of an encryption key problem.
     pub(super) servers_without_key: usize,
     csrf: String,
 }
@@ -43,32 +43,32 @@ struct Row {
     subject: String,
     message: String,
     advice: Option<String>,
-    /// Address and text of the button that leads to its cure.
+    /// URL and label of the button that helps resolve the warning.
     cure: (String, Label),
 }
 
 const SOURCES: &str = "source of accounts";
 
-/// Pages that help with the warnings of a topic, each with the text of its button.
+/// Maps each warning topic to the page that helps resolve it, and to the button's label.
 const CURES: &[(&str, &str, Label)] = &[
-    ("abuse", "/abuse", Label("Show the senders")),
+    ("abuse", "/abuse", Label("View senders")),
     ("backup", "/backups", Label("Go to backups")),
     ("certificate", "/certificates", Label("Get a certificate")),
     ("clock", "/jobs", Label("Check the clock")),
     ("cluster", "/cluster", Label("Go to clustering")),
-    ("connections", "/settings/connections", Label("Change the limits")),
+    ("connections", "/settings/connections", Label("Adjust limits")),
     ("database", "/database", Label("Go to the database")),
-    ("dns", "/manual/domain.html", Label("Show the DNS records")),
+    ("dns", "/manual/domain.html", Label("View DNS records")),
     (KEY_TOPIC.0, "/manual/configuration.html", Label("Read the manual")),
     ("failover", "/manual/failover.html", Label("Read about failover")),
     ("integration", "/integrations", Label("Go to integrations")),
-    ("logins", "/lockouts", Label("Show blocked logins")),
-    ("self-test", "/self-test", Label("Show the steps")),
-    (SOURCES, "/sources", Label("Go to the sources")),
+    ("logins", "/lockouts", Label("View blocked logins")),
+    ("self-test", "/self-test", Label("View results")),
+    (SOURCES, "/sources", Label("Go to authentication backends")),
 ];
 
 impl WarningsView {
-    /// Lists the warnings. `None` if the user may not see the whole server, or the database does not answer.
+    /// Loads the warnings. Returns `None` if the user lacks server-wide read access or the database is unavailable.
     pub(super) async fn of(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
         let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
@@ -101,7 +101,7 @@ impl Row {
 fn cure(warning: &Warning) -> (String, Label) {
     let topic = warning.topic();
     match (warning.server(), CURES.iter().find(|(known, ..)| *known == topic)) {
-        (Some(name), _) => (format!("/cluster/nodes/{}", segment(name)), Label("Show the server")),
+        (Some(name), _) => (format!("/cluster/nodes/{}", segment(name)), Label("View node")),
         (None, Some((_, path, label))) => ((*path).to_owned(), *label),
         (None, None) => ("/manual/troubleshooting.html".to_owned(), Label("Read the manual")),
     }
@@ -126,13 +126,13 @@ async fn restore(request: PageRequest) -> Answer {
             warning: request.form.raw("warning").to_owned(),
         })
         .await;
-    answer(&request, restored, Label("The warning is shown again."))
+    answer(&request, restored, Label("The warning was restored."))
 }
 
-/// Starts the health checks again.
+/// Reruns the health checks.
 async fn check(request: PageRequest) -> Answer {
     let started = request.call(CheckAgain {}).await;
-    let notice = Label("The checks have started. Their results appear here within seconds.");
+    let notice = Label("The checks have started. Results will appear here within seconds.");
     answer(&request, started, notice)
 }
 

@@ -1,4 +1,4 @@
-//! `/welcome`: the end of the setup, with the next steps. `/chat`: the way from the console to the chat page.
+//! `/welcome`: suggested next steps after setup. `/chat`: opens the web client from the console.
 
 use askama::Template;
 use axum::{
@@ -33,14 +33,14 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "welcome.html")]
 struct Page {
     frame: Frame,
-    /// Domain of the user.
+    /// The current user's domain.
     host: String,
-    /// The invitation that the setup has made, while it is valid.
+    /// The invitation created during setup, if it is still valid.
     made: Option<NewLink>,
     has_chat: bool,
-    /// Whether there would be a chat page if its files were installed.
+    /// Whether the web client is enabled but not installed.
     is_chat_missing: bool,
-    /// Listeners for clients.
+    /// The listeners that clients connect to.
     listeners: Vec<Listener>,
     /// Whether only clients on this machine can connect.
     is_local: bool,
@@ -54,7 +54,8 @@ async fn page(request: PageRequest) -> Answer {
         let address = listener.address.parse::<std::net::SocketAddr>();
         address.is_ok_and(|address| address.ip().is_loopback())
     };
-    let frame = request.frame(t("The server is set up. Welcome.")).await;
+
+    let frame = request.frame(t("Welcome! Your server is ready.")).await;
     let host = frame.who.rsplit('@').next().unwrap_or_default().to_owned();
     let chat_page = &request.services().chat_page;
     let has_chat = chat_page.package().await.is_some();
@@ -62,6 +63,7 @@ async fn page(request: PageRequest) -> Answer {
         Some(token) => request.services().invitations.links(token).await.ok(),
         None => None,
     };
+
     Ok(rendered(&Page {
         made: made.map(NewLink::from),
         has_chat,
@@ -74,8 +76,8 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-/// Makes an invitation for a first contact of the new owner, and returns its token. If that fails, the welcome page has
-/// a button for one.
+/// Creates an invitation for the new owner's first contact and returns its token. On failure, the welcome page offers a
+/// button to create one instead.
 pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String> {
     let contact = owner.to_string();
     let new = CreateInvitation {
@@ -87,13 +89,14 @@ pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String>
     links.page.rsplit('/').next().map(str::to_owned)
 }
 
-/// Leads to the chat page. An administrator who has typed the password a moment ago is logged in there.
+/// Redirects to the web client. An administrator who authenticated recently is logged in automatically.
 async fn open_chat(request: PageRequest) -> Answer {
     let (services, address) = (request.services(), request.actor().to_string());
     if services.chat_page.package().await.is_none() {
-        let why = t("The chat page is turned off, or its files are not installed.");
+        let why = t("The web client is disabled or not installed.");
         return Err(Refusal::new(StatusCode::NOT_FOUND, why));
     }
+
     let ticket = if request.user.is_proven {
         logins::chat_ticket(services, request.actor(), &request.user.token)
             .await?
@@ -104,7 +107,7 @@ async fn open_chat(request: PageRequest) -> Answer {
     let origin = services
         .chat_page
         .origin(address.rsplit('@').next().unwrap_or_default());
-    // Browsers send a fragment to no server, so it is in no log and no referrer.
+    // Browsers never send the fragment to a server, which keeps the ticket out of logs and `Referer` headers.
     let url = format!("{origin}{}#ticket={ticket}", chat::path(&address, None));
     Ok(Redirect::to(&url).into_response())
 }

@@ -1,4 +1,4 @@
-//! The page of a user who is logged in: devices, password and data.
+//! The account portal's main page: devices, password and data export.
 
 use askama::Template;
 use axum::{
@@ -29,9 +29,9 @@ struct Page<'a> {
     jid: &'a str,
     csrf: String,
     account: OwnAccount,
-    /// Path of the chat page, if there is one.
+    /// Link to the web client, if it is available.
     chat: Option<String>,
-    /// Providers at which the user can sign on, to get passwords for devices.
+    /// Identity providers that the user can log in with to obtain device passwords.
     providers: Vec<Link>,
     notice: Option<Label>,
     error: Option<String>,
@@ -48,13 +48,13 @@ struct DevicePage<'a> {
     device: Device,
 }
 
-/// The notices after changes, by their words in the query.
+/// Flash messages, keyed by the `done` query parameter.
 const NOTICES: [(&str, Label); 6] = [
-    ("device", Label("The device is logged out.")),
+    ("device", Label("The device was logged out.")),
     (
         "known-device",
         Label(
-            "The device is logged out, but it still has your password. Change your password to keep it from \
+            "The device was logged out, but it still has your password. Change your password to keep it from \
              logging in again.",
         ),
     ),
@@ -62,10 +62,10 @@ const NOTICES: [(&str, Label); 6] = [
         "password",
         Label("Your password was changed. Use the new password to log in to your chat apps again."),
     ),
-    ("mail", Label("The mail address was saved.")),
+    ("mail", Label("The email address was saved.")),
     (
         "mail-sent",
-        Label("To confirm the address, open the link that was just sent to it."),
+        Label("To confirm your email address, open the link that was just sent to it."),
     ),
     ("mail-removed", Label("The recovery address was removed.")),
 ];
@@ -83,7 +83,7 @@ pub(super) async fn add_device(visit: Visit, user: User) -> Answer {
         Ok(password) => password,
         Err(error) => return show(&visit, &user, Some(error)).await,
     };
-    // Conversations and the apps that are made from it set up an account from this text.
+    // Conversations and its forks can provision an account from this QR payload.
     let for_apps = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
     Ok(rendered(&DevicePage {
         brand: visit.brand_of(&user),

@@ -1,4 +1,4 @@
-//! Logging in at the page for users, and a forgotten password. No answer tells whether an account exists.
+//! Account portal login and password reset. Responses never reveal whether an account exists.
 
 use std::sync::Arc;
 
@@ -34,12 +34,12 @@ struct LoginPage<'a> {
 struct ForgotPage<'a> {
     brand: Brand,
     host: &'a str,
-    /// Whether this server sends such links.
+    /// Whether this server offers password reset by email.
     is_offered: bool,
     is_sent: bool,
 }
 
-/// The login form.
+/// Renders the login form.
 pub(super) fn show(visit: &Visit, status: StatusCode, error: Option<String>) -> Response {
     let page = LoginPage {
         brand: visit.brand(),
@@ -62,7 +62,7 @@ pub(super) async fn log_in(visit: Visit) -> Answer {
     )
 }
 
-/// Takes the ticket with which the console has led a browser to the chat page.
+/// Exchanges the ticket that the console passed to the web client for a login cookie.
 pub(super) async fn redeem_ticket(visit: Visit) -> Answer {
     let token = match Token::read(visit.fields.raw("ticket")) {
         Some(ticket) => {
@@ -85,12 +85,12 @@ pub(super) async fn log_out(visit: Visit, user: User) -> Answer {
     ))
 }
 
-/// Leads to a provider.
+/// Redirects to the identity provider.
 pub(super) async fn sign_on(visit: Visit) -> Answer {
     Ok(site(&visit).begin(&visit.fields, None).await)
 }
 
-/// Logs in somebody who comes back from a provider. An earlier login of this browser ends.
+/// Handles the callback from the identity provider, replacing any existing login in this browser.
 pub(super) async fn signed_on(visit: Visit) -> Answer {
     let arrival = match site(&visit).finish(&visit.parts).await {
         Ok(arrival) => arrival,
@@ -121,7 +121,7 @@ pub(super) async fn forgot_page(visit: Visit) -> Answer {
     Ok(show_forgot(&visit, false))
 }
 
-/// Answers at once, and looks for the account afterwards.
+/// Responds immediately and looks up the account in the background, so that timing does not reveal whether it exists.
 pub(super) async fn forgot(visit: Visit) -> Answer {
     visit.ops().admit_reset(visit.client)?;
     let (ops, host, address, client) = (

@@ -1,11 +1,10 @@
-//! `/account`: the page for users, at the address for web clients.
+//! `/account`: the account portal, served on the public HTTP listeners.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the routes, and the checks of every request | here |
-//! | logging in and out; a forgotten password | `login` |
-//! | the page of an account, and its forms | `account` |
-//! | confirming a recovery address | `recovery` |
+//! This module defines the routes and per-request checks. The handlers are in:
+//!
+//! - `login`: login, logout and password reset.
+//! - `account`: the account page and its forms.
+//! - `recovery`: confirmation of a recovery email address.
 
 mod account;
 mod login;
@@ -37,7 +36,6 @@ use crate::{
     request_checks, sign_on,
 };
 
-/// Path of the page.
 pub(crate) const PATH: &str = "/account";
 
 /// State shared by the handlers.
@@ -45,25 +43,27 @@ pub(crate) const PATH: &str = "/account";
 struct Pages {
     ops: Arc<SelfService>,
     channel: Channel,
-    /// Changes in progress.
+    /// Tracks in-flight requests.
     changes: TaskTracker,
 }
 
-/// A request that has passed the checks.
+/// A parsed request that has passed the access checks.
 struct Visit {
     pages: Pages,
     parts: Parts,
     client: IpAddr,
-    /// The host whose users log in at this address.
+    /// The virtual host that corresponds to the requested hostname.
     host: String,
-    /// Fields of the form, or of the query of a GET request.
+    /// The form fields or, for a GET request, the query parameters.
     fields: Fields,
 }
 
 type Answer = Result<Response, OpsError>;
 
-/// Builds the router of these pages, for the listeners for web clients. It needs the files of [`invite_pages`] at the
-/// same address. A request is a task of `changes`: wait for these before the database closes.
+/// Builds the account portal's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
+/// assets on the same origin.
+///
+/// Requests are spawned on `changes`; wait for those tasks before closing the database.
 ///
 /// [`invite_pages`]: crate::invite_pages
 pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTracker) -> Router {
@@ -91,25 +91,21 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTrac
         })
 }
 
-/// Checks a request, and adds the security headers to its response.
+/// Middleware that validates a request and adds security headers to the response.
 pub(crate) async fn check(State(channel): State<Channel>, request: Request, next: Next) -> Response {
     request_checks::serve_public(channel, error_page::bare, request, next).await
 }
 
-/// The user whose login a request has.
+/// Returns the logged-in user, or `None` if there is no valid login cookie or the portal is disabled.
 pub(crate) async fn user(
     ops: &SelfService,
     channel: Channel,
     headers: &HeaderMap,
     client: IpAddr,
 ) -> Result<Option<User>, OpsError> {
-    match Cookie::User
-        .read(headers, channel)
-        .and_then(Token::read)
-        .filter(|_| ops.is_enabled())
-    {
-        Some(token) => ops.find(token, client).await,
-        None => Ok(None),
+    match Cookie::User.read(headers, channel).and_then(Token::read) {
+    Some(token) if ops.is_enabled() => ops.find(token, client).await,
+    _ => Ok(None),
     }
 }
 
@@ -121,7 +117,7 @@ fn form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit) -> F) ->
     post(move |State(pages): State<Pages>, request: Request| pages.serve(request, handler))
 }
 
-/// A form that needs a login, and its CSRF token.
+/// Builds a POST route that requires a login and a matching CSRF token.
 fn user_form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit, User) -> F) -> MethodRouter<Pages> {
     let checked = move |visit: Visit| async move {
         match visit
@@ -141,19 +137,20 @@ fn user_form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit, Use
 }
 
 impl Pages {
-    /// Runs a handler in a task of its own, so that a change goes on when its browser disconnects.
+    /// Runs a handler in its own task, so that a change completes even if the browser disconnects.
     async fn serve<F: Future<Output = Answer> + Send + 'static>(
         self,
         request: Request,
         handler: impl FnOnce(Visit) -> F,
     ) -> Response {
         if !self.ops.is_enabled() {
-            return error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."));
+            return error_page::bare(StatusCode::NOT_FOUND, t("Page not found."));
         }
         let Some(client) = request_checks::client(&request).filter(|client| self.ops.is_address_allowed(*client))
         else {
-            return error_page::bare(StatusCode::FORBIDDEN, t("Users cannot log in from your network."));
+            return error_page::bare(StatusCode::FORBIDDEN, t("Logging in from your network is not allowed."));
         };
+
         let host = self
             .ops
             .services()
@@ -162,9 +159,10 @@ impl Pages {
         let (parts, body) = request.into_parts();
         let fields = match parts.method.is_safe() {
             true => Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
-            // A form that is too large has no fields.
+            // An oversized form is treated as empty.
             false => Fields::parse(&to_bytes(body, FORM_BYTES_MAX).await.unwrap_or_default()),
         };
+
         let changes = self.changes.clone();
         let work = handler(Visit {
             pages: self,
@@ -191,12 +189,12 @@ impl Visit {
         user(self.ops(), self.pages.channel, &self.parts.headers, self.client).await
     }
 
-    /// The look of the host at this address.
+    /// Returns the branding for the requested host.
     fn brand(&self) -> Brand {
         Brand::of(&self.ops().services().chat_page, &self.host)
     }
 
-    /// The look of a user's own host.
+    /// Returns the branding for the user's own host.
     fn brand_of(&self, user: &User) -> Brand {
         Brand::of(&self.ops().services().chat_page, user.jid.domain())
     }
@@ -205,7 +203,7 @@ impl Visit {
         Password::new(self.fields.raw(field).to_owned())
     }
 
-    /// Gives the browser a login, and leads it to a path.
+    /// Sets the login cookie and redirects to `path`.
     fn enter(&self, token: &Token, path: &str) -> Response {
         cookies::with(
             Cookie::User.set(&token.reveal(), self.pages.channel),
@@ -214,10 +212,10 @@ impl Visit {
     }
 }
 
-/// The text of an error. That of the database is for administrators only.
+/// Returns an error message for end users, hiding database details that are meant for administrators.
 fn error_text(error: &OpsError) -> String {
     match error.is_unavailable() {
-        true => t("the server cannot answer now; try again later").to_owned(),
+        true => t("the server is temporarily unavailable; try again later").to_owned(),
         false => translate_message(error),
     }
 }

@@ -1,4 +1,4 @@
-//! The page that confirms a recovery address. It asks for the password, so it needs no login.
+//! Confirms a recovery email address. No login is required, because the form asks for the password.
 
 use askama::Template;
 use ops::OpsError;

@@ -1,4 +1,4 @@
-//! Finds the addresses of a relay, and knows the networks into which it must not send.
+//! Detects a relay's IP addresses and lists the private networks that it must not relay to.
 
 use std::{
     fs,
@@ -11,9 +11,10 @@ use transport::Network;
 
 use super::ConfigFile;
 
-/// Networks that the internet cannot reach (RFC 6890), and IPv6 addresses that stand for IPv4 ones.
+/// Networks that are not globally routable (RFC 6890), plus IPv6 ranges that embed IPv4 addresses.
 ///
-/// No entry may begin at `::`. coturn takes that for a range without a start, which has all IPv4 addresses, too.
+/// No entry may start at `::`. coturn treats such a range as having no lower bound, so it would also match every IPv4
+/// address.
 const PRIVATE_NETWORKS: [&str; 21] = [
     "0.0.0.0/8",
     "10.0.0.0/8",
@@ -37,44 +38,44 @@ const PRIVATE_NETWORKS: [&str; 21] = [
     "fe80::/9",
     "ff00::/8",
 ];
-/// File beside the configuration, into which coturn's container writes the addresses of the machine. Hearth's own
-/// container does not see them.
+/// File next to the configuration in which the coturn container lists the machine's IP addresses, which are not visible
+/// from Hearth's container.
 const CONTAINER_ADDRESSES: &str = "addresses";
 
-/// Addresses of a relay.
+/// A relay's IP addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Addresses {
-    /// Address to which the other side of a call sends. IPv4, if there is one.
+    /// IP address that the remote party sends media to. IPv4 is preferred.
     pub public: IpAddr,
-    /// Address of the machine at which that arrives. Without NAT, it is the public one.
+    /// Interface address that receives traffic sent to `public`. The two differ only behind NAT.
     pub local: IpAddr,
-    /// Public IPv6 address of the machine, in addition to an IPv4 one.
+    /// Additional public IPv6 address on a dual-stack machine.
     pub(crate) ipv6: Option<IpAddr>,
 }
 
-/// The machine on which coturn runs, with its addresses. The first one leads to the internet.
+/// The machine that runs coturn, with its IP addresses. The default route's source address comes first.
 #[derive(Debug)]
 pub enum Machine {
-    /// This machine, with its addresses.
+    /// The local machine.
     This(Vec<IpAddr>),
-    /// The machine on which the containers of the compose files run.
+    /// The machine that hosts the Compose containers.
     OfContainers(Vec<IpAddr>),
-    /// Another machine.
+    /// A remote machine, whose IP addresses are unknown.
     Other,
 }
 
 impl Machine {
-    /// The machine for a file. A configuration without a file is for another machine.
+    /// Detects which machine `file` configures. Without a file, a remote machine is assumed.
     ///
     /// # Errors
-    /// The addresses of this machine cannot be listed.
+    /// Fails if the local network interfaces cannot be listed.
     pub fn of(file: Option<&ConfigFile>) -> anyhow::Result<Self> {
         let Some(file) = file else { return Ok(Self::Other) };
         if let Ok(text) = fs::read_to_string(file.path().with_file_name(CONTAINER_ADDRESSES)) {
             let addresses = text.split_whitespace().filter_map(|word| word.parse().ok());
             return Ok(Self::OfContainers(addresses.collect()));
         }
-        let interfaces = getifaddrs().context("the addresses of this machine cannot be listed")?;
+        let interfaces = getifaddrs().context("failed to list this machine's IP addresses")?;
         let addresses = interfaces.filter_map(|interface| {
             let address = interface.address?;
             let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
@@ -84,15 +85,17 @@ impl Machine {
         Ok(Self::This(addresses.filter(|address| !address.is_loopback()).collect()))
     }
 
-    /// Whether coturn runs in a container of the compose files.
+    /// Returns whether coturn runs in a Compose container.
     pub fn has_container(&self) -> bool {
         matches!(self, Self::OfContainers(_))
     }
 
-    /// Completes the addresses that the operator has given. `resolved` are those of the relay's name.
+    /// Determines the relay's IP addresses, detecting any that the operator did not specify. `resolved` holds the DNS
+    /// results for `name`.
     ///
     /// # Errors
-    /// An address cannot be found out, others cannot send to it, or the two are of different IP versions.
+    /// Fails if an IP address cannot be detected or is unreachable from other machines, or if the public and local
+    /// address families differ.
     pub fn addresses(
         &self,
         name: &str,
@@ -112,21 +115,22 @@ impl Machine {
         );
         ensure!(
             matches!(self, Self::Other) || self.own().contains(&local),
-            "this machine does not have the address {local}: for another machine, add --output -"
+            "this machine does not have the IP address {local}; to configure another machine, add --output -"
         );
+
         let mut own = self.own().iter().copied();
         let ipv6 = own.find(|address| address.is_ipv6() && !is_private(*address) && resolved.contains(address));
         Ok(Addresses {
             public,
             local,
-            ipv6: ipv6.filter(|_| public.is_ipv4()),
+            ipv6: if public.is_ipv4() { ipv6 } else { None },
         })
     }
 
     fn public_address(&self, name: &str, resolved: &[IpAddr]) -> anyhow::Result<IpAddr> {
         let public_of = |addresses: &[IpAddr]| {
             let mut found: Vec<_> = addresses.iter().copied().filter(|found| !is_private(*found)).collect();
-            // WebRTC clients ask only for IPv4 relays, even if they connect by IPv6.
+            // WebRTC clients request only IPv4 relays, even when they connect over IPv6.
             if found.iter().any(IpAddr::is_ipv4) {
                 found.retain(IpAddr::is_ipv4);
             }
@@ -138,14 +142,14 @@ impl Machine {
         }
         match (named.as_slice(), own.iter().find(|address| address.is_ipv4())) {
             ([address], None) => Ok(*address),
-            // Debian's /etc/hosts leads a machine's own name to a loopback address.
+            // Debian's /etc/hosts maps the machine's own hostname to a loopback address.
             ([], Some(address)) if !resolved.is_empty() => Ok(*address),
-            ([], _) => bail!("{name} has no public address: add it to DNS, or give one with --public-address"),
+            ([], _) => bail!("{name} has no public IP address: add one to DNS, or specify it with --public-address"),
             ([address], Some(own)) => bail!(
-                "{name} has the address {address}, but this machine has {own}: give a name of this machine with \
-                 --name, or its public address with --public-address"
+                "{name} resolves to {address}, but this machine has {own}: specify this machine's hostname with \
+                 --name, or its public IP address with --public-address"
             ),
-            _ => bail!("{name} has several addresses: give that of coturn's machine with --public-address"),
+            _ => bail!("{name} resolves to several addresses: specify the one for coturn with --public-address"),
         }
     }
 
@@ -155,7 +159,7 @@ impl Machine {
         }
         let mut own = self.own().iter().copied();
         own.find(|address| address.is_ipv4() && public.is_ipv4())
-            .with_context(|| format!("no address of this machine fits {public}: give one with --local-address"))
+            .with_context(|| format!("no local IP address matches {public}: specify one with --local-address"))
     }
 
     fn own(&self) -> &[IpAddr] {
@@ -166,17 +170,17 @@ impl Machine {
     }
 }
 
-/// Whether the internet cannot reach this address.
+/// Returns whether `address` is unreachable from the internet.
 pub fn is_private(address: IpAddr) -> bool {
     private_networks().any(|network| network.contains(address))
 }
 
 pub(super) fn private_networks() -> impl Iterator<Item = Network> {
     let networks = PRIVATE_NETWORKS.into_iter();
-    networks.map(|network| network.parse().expect("the list has valid networks"))
+    networks.map(|network| network.parse().expect("PRIVATE_NETWORKS entries are valid"))
 }
 
-/// Source address of the default route. Connecting a UDP socket sends nothing.
+/// Returns the default route's source address. Connecting a UDP socket sends no packets.
 fn outgoing_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9)).ok()?;
@@ -189,12 +193,12 @@ mod tests {
 
     fn list(text: &str) -> Vec<IpAddr> {
         let words = text.split_whitespace();
-        words.map(|word| word.parse().expect("it is an address")).collect()
+        words.map(|word| word.parse().expect("valid IP address")).collect()
     }
 
     #[test]
     fn addresses_are_found_or_asked_for() {
-        // Addresses of the machine, those of the name, the given public one, and the result.
+        // (interface addresses, DNS results, `--public-address`, expected result)
         for (own, resolved, given, expected) in [
             ("172.17.0.1 192.0.2.1", "192.0.2.1", "", Ok("192.0.2.1 192.0.2.1")),
             ("10.0.0.5 172.17.0.1", "192.0.2.1", "", Ok("192.0.2.1 10.0.0.5")),

@@ -1,4 +1,5 @@
-//! coturn's configuration file. It has the secret, so only root and coturn may read it.
+//! Reads and writes coturn's configuration file, which contains the shared secret and must be readable only by root and
+//! coturn.
 
 use std::{
     fs::{self, Permissions},
@@ -15,11 +16,11 @@ use super::{FIRST_LINE, LAST_LINE};
 
 /// Path on Debian.
 const DEBIAN_FILE: &str = "/etc/turnserver.conf";
-/// Directory on Fedora, and in the containers of the compose files.
+/// Configuration directory on Fedora and in the Compose containers.
 const DIRECTORY: &str = "/etc/coturn";
 /// Groups under which distributions run coturn.
 const GROUPS: [&str; 2] = ["turnserver", "coturn"];
-/// Settings that the file has as coturn's packages bring it.
+/// Settings found in the stock configuration files that coturn packages install.
 const PACKAGED_SETTINGS: [&str; 7] = [
     "syslog",
     "no-cli",
@@ -30,16 +31,16 @@ const PACKAGED_SETTINGS: [&str; 7] = [
     "log-file=/var/log/coturn/turnserver.log",
 ];
 
-/// The file, with the text that it had when the command began.
+/// A coturn configuration file and its contents at the time it was read.
 pub struct ConfigFile {
     path: PathBuf,
     text: String,
 }
 
-/// The file that coturn reads on this machine.
+/// Returns the path of the configuration file that the local coturn installation uses.
 ///
 /// # Errors
-/// coturn is not installed.
+/// Fails if coturn is not installed.
 pub fn default_path() -> anyhow::Result<PathBuf> {
     if Path::new(DEBIAN_FILE).exists() {
         return Ok(DEBIAN_FILE.into());
@@ -48,59 +49,59 @@ pub fn default_path() -> anyhow::Result<PathBuf> {
         return Ok(Path::new(DIRECTORY).join("turnserver.conf"));
     }
     bail!(
-        "coturn is not installed: there is neither {DEBIAN_FILE} nor {DIRECTORY}. Install it (sudo apt install \
-         coturn), or name its configuration file with --output"
+        "coturn is not installed: neither {DEBIAN_FILE} nor {DIRECTORY} exists. Install it (sudo apt install \
+         coturn), or specify its configuration file with --output"
     )
 }
 
 impl ConfigFile {
-    /// Reads the file. It may be missing.
+    /// Reads the file at `path`, treating a missing file as empty.
     ///
     /// # Errors
-    /// The path is not a file, or cannot be read.
+    /// Fails if `path` is unreadable or is not a regular file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-            bail!("{} is not a file; --output - prints the configuration", path.display());
+            bail!("{} is not a file; use --output - to print the configuration", path.display());
         }
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            Err(error) => bail!("{} cannot be read; try sudo: {error}", path.display()),
+            Err(error) => bail!("failed to read {} (try sudo): {error}", path.display()),
         };
-        // A symbolic link stays one.
+        // Resolve symlinks so that a write replaces the target, not the link.
         let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
         Ok(Self { path, text })
     }
 
-    /// Path of the file.
+    /// Returns the absolute path, with symlinks resolved if the file exists.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether the file has settings that neither Hearth nor coturn's package has written.
+    /// Returns whether this is a hand-written configuration, rather than Hearth's or the package default.
     pub fn is_foreign(&self) -> bool {
         let is_setting = |line: &str| !(line.is_empty() || line.starts_with('#') || PACKAGED_SETTINGS.contains(&line));
         self.parts().is_none() && self.text.lines().map(str::trim).any(is_setting)
     }
 
-    /// Name of the relay in a file that Hearth has written.
+    /// Returns the relay's hostname, or `None` if Hearth did not generate the file.
     pub fn name(&self) -> Option<&str> {
         self.parts()?.0.lines().find_map(|line| line.strip_prefix("realm="))
     }
 
-    /// Writes the configuration, and the operator's own lines after it. Returns whether the text has changed.
+    /// Writes `configuration` followed by the operator's own lines, and returns whether the contents changed.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write(&self, configuration: &str) -> anyhow::Result<bool> {
         let own_lines = self.parts().map_or("", |(_, own_lines)| own_lines);
         let text = format!("{configuration}{}", own_lines.strip_prefix('\n').unwrap_or(own_lines));
         let written = self.keep_foreign_text().and_then(|()| self.replace(&text));
-        written.with_context(|| format!("{} cannot be written", self.path.display()))?;
+        written.with_context(|| format!("failed to write {}", self.path.display()))?;
         Ok(text != self.text)
     }
 
-    /// The generated part and the operator's own lines, if Hearth has written the file.
+    /// Splits a file written by Hearth into the generated part and the operator's own lines.
     fn parts(&self) -> Option<(&str, &str)> {
         self.text.strip_prefix(FIRST_LINE)?.split_once(LAST_LINE)
     }
@@ -112,7 +113,8 @@ impl ConfigFile {
         }
     }
 
-    /// Replaces the file at once. A coturn that finds no file, or cannot read it, relays for everybody.
+    /// Replaces the file atomically, because coturn runs as an open relay if its configuration is missing or
+    /// unreadable.
     fn replace(&self, text: &str) -> io::Result<()> {
         let mut new = NamedTempFile::new_in(self.path.parent().unwrap_or(Path::new("/")))?;
         new.write_all(text.as_bytes())?;

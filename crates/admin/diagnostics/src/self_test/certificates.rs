@@ -1,5 +1,6 @@
-//! Compares the certificate that a client sees with those of the servers. Another one means that somebody can read the
-//! traffic, even if an authority has signed it.
+//! Detects TLS interception by comparing the certificate that a client sees with the nodes' own certificates.
+//!
+//! Any other certificate means that a third party can read the traffic, even if a trusted CA issued it.
 
 use std::{future::ready, time::Duration};
 
@@ -13,10 +14,10 @@ use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnec
 
 use super::{STEP_TIMEOUT, SelfTester, StepResult, failed, skipped};
 
-/// Timeout for the answers of the other members.
+/// Timeout for responses from peers.
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the hashes of the certificates that the node presents.
+/// Requests the hashes of the certificates that a node presents.
 #[derive(Serialize, Deserialize)]
 struct AskCertificates;
 
@@ -24,23 +25,24 @@ base::rpc::requests! {
     "hearth.certificate_hashes": AskCertificates => Vec<Vec<u8>>;
 }
 
-/// Answers the requests of other members.
+/// Registers the RPC handler that reports this node's certificate hashes to its peers.
 pub fn register(handlers: &Handlers, certificates: CertificateManager) {
     handlers.register(move |_, AskCertificates| ready(Ok(hashes(&certificates))));
 }
 
-/// Makes TLS connections, and judges their certificates.
+/// Performs TLS handshakes and verifies the presented certificates.
 pub(super) struct Verifier<'a> {
     tester: &'a SelfTester,
     anchors: TrustAnchors,
-    /// From before the connections. A certificate may be renewed at any moment, so those afterwards count, too.
+    /// Certificates in use before connecting. A renewal can race with the test, so they are fetched again on a
+    /// mismatch.
     before: OwnCertificates,
 }
 
-/// The certificates of all members.
+/// The certificates served by any node.
 struct OwnCertificates {
     hashes: Vec<Vec<u8>>,
-    /// Whether all members have answered. One of an earlier version does not.
+    /// Whether every peer responded. Peers that run an older version do not.
     is_complete: bool,
 }
 
@@ -54,12 +56,13 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    /// Whether all members have answered, and so know the self-test.
+    /// Returns whether every peer responded, which implies that all of them support the self-test.
     pub(super) fn knows_all_members(&self) -> bool {
         self.before.is_complete
     }
 
-    /// Performs the handshake with any certificate. Nothing may be sent before one of the checks has passed.
+    /// Performs the TLS handshake, accepting any certificate. The caller must verify the certificate before sending
+    /// anything.
     pub(super) async fn handshake(&self, io: Io, name: &str, alpn: Option<&str>) -> Result<TlsConnected, String> {
         let client = TlsClient::new(self.anchors.clone(), InvalidCertificate::Report, STEP_TIMEOUT / 2);
         let client = client.map_err(|error| error.to_string())?;
@@ -72,7 +75,8 @@ impl<'a> Verifier<'a> {
         connected.map_err(|error| error.to_string())
     }
 
-    /// Accepts a certificate of the servers. If a proxy is expected, it also accepts a trusted one.
+    /// Verifies a c2s connection's certificate. It must belong to one of the nodes or, if a proxy is expected, be
+    /// issued by a trusted CA.
     pub(super) fn check_for_chat<'b>(
         &'b self,
         domain: &'b str,
@@ -99,7 +103,7 @@ impl<'a> Verifier<'a> {
                     text!(
                         "{domain} presents a certificate on port {port} that clients do not trust: SHA-256 {fingerprint}"
                     ),
-                    text!("renew the certificate of the proxy, or add its authority to tls.trust"),
+                    text!("renew the proxy's certificate, or add its CA to tls.trust"),
                 )),
                 (Some(false), false) => Err(failed(
                     text!(
@@ -107,15 +111,15 @@ impl<'a> Verifier<'a> {
                          SHA-256 {fingerprint}"
                     ),
                     text!(
-                        "somebody may be intercepting connections, or DNS points to another server. If your own proxy \
-                         ends TLS, turn on self_test.expects_proxy"
+                        "connections may be intercepted, or DNS may point to another server. If your own proxy \
+                         terminates TLS, enable self_test.expects_proxy"
                     ),
                 )),
             }
         }
     }
 
-    /// Whether a certificate is one of the servers'. `None` if that is not known.
+    /// Returns whether any node serves this certificate, or `None` if an unresponsive peer leaves that undecided.
     pub(super) async fn is_own(&self, seen: &Seen) -> Option<bool> {
         if self.before.hashes.contains(&seen.hash) {
             return Some(true);
@@ -126,12 +130,12 @@ impl<'a> Verifier<'a> {
     }
 }
 
-/// The certificate of a connection.
+/// The certificate presented in a TLS handshake.
 pub(super) struct Seen {
     hash: Vec<u8>,
     issuer: String,
     fingerprint: String,
-    /// Whether clients accept it for the name.
+    /// Whether clients would accept the certificate for the requested name.
     pub(super) is_trusted: bool,
 }
 
@@ -162,9 +166,9 @@ impl OwnCertificates {
     }
 }
 
-/// Reason for a step that cannot be judged.
+/// Returns the reason for skipping a step that is inconclusive without a response from every peer.
 pub(super) fn not_all_members() -> Text {
-    text!("a server of the cluster does not answer, or has an earlier version")
+    text!("a cluster node is not responding or runs an older version")
 }
 
 fn hashes(certificates: &CertificateManager) -> Vec<Vec<u8>> {

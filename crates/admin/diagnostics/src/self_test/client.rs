@@ -1,4 +1,4 @@
-//! A small XMPP client. Its peer may be anybody until the certificate is compared.
+//! A minimal XMPP client for the self-test. The remote end is untrusted until its certificate has been verified.
 
 use auth::{Authenticator, SELF_TEST_MECHANISM};
 use i18n::{Text, Translatable, text};
@@ -19,16 +19,15 @@ use super::{
 };
 use crate::Finding;
 
-/// Longest text of the peer in a message, in characters.
+/// Maximum length of remote text quoted in a message.
 const EXCERPT_CHARS: usize = 200;
 
-/// A stream with one host.
+/// A client stream to one virtual host.
 pub(super) struct Client {
     connection: Box<dyn Connection>,
     pub(super) domain: String,
 }
 
-/// Reason why the client did not get what it has asked for.
 #[derive(Debug)]
 pub(super) enum ClientError {
     Stream(StreamError),
@@ -59,7 +58,7 @@ impl Translatable for ClientError {
 i18n::impl_display!(ClientError);
 
 impl SelfTester {
-    /// Connects to a service, up to the end of the TLS handshake.
+    /// Connects to `service` and completes the TLS handshake.
     pub(super) async fn open(
         &self,
         domain: &str,
@@ -80,37 +79,37 @@ impl SelfTester {
             Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
                 failed(
                     text!(
-                        "{domain} gives no encrypted connection on port {port}: {error}",
+                        "failed to establish TLS with {domain} on port {port}: {error}",
                         port = address.port()
                     ),
-                    text!("check that DNS points to this server, and that nothing in between changes the connection"),
+                    text!("check that DNS points to this server and that no middlebox interferes with the connection"),
                 )
             })),
         }
     }
 
-    /// The finding for a stream that was refused because users may log in only from other networks.
+    /// Returns a note if the stream was rejected because `c2s.allowed` excludes this node's network.
     pub(super) fn excluded_network(&self, error: &ClientError) -> Option<Finding> {
         let is_refused = matches!(error, ClientError::Stream(it) if it.condition == StreamCondition::PolicyViolation);
         (is_refused && !self.client_settings.load().allowed.is_empty()).then(|| {
             Finding::note(
                 SUBJECT,
-                text!("users cannot log in from this server's own address"),
-                text!("add that address to c2s.allowed"),
+                text!("logins are not allowed from this server's own IP address"),
+                text!("add that IP address to c2s.allowed"),
             )
         })
     }
 
-    /// Logs in, and returns the address of the session.
+    /// Logs in and returns the session's full JID.
     pub(super) async fn log_in(&self, client: &mut Client, knows_all_members: bool) -> StepResult<Jid> {
         match client.log_in(&self.authenticator).await {
             Ok(own) => Ok((own, text!("logged in without an account"))),
             Err(ClientError::Sasl(_)) if !knows_all_members => Err(skipped(not_all_members())),
             Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
                 failed(
-                    text!("the login to {domain} has failed: {error}", domain = &client.domain),
+                    text!("failed to log in to {domain}: {error}", domain = &client.domain),
                     text!(
-                        "check that DNS points to this server, and that all its servers have the same key for secrets"
+                        "check that DNS points to this server and that all nodes have the same encryption key"
                     ),
                 )
             })),
@@ -126,7 +125,7 @@ impl Client {
         }
     }
 
-    /// Sends a message to the own session, and waits for it.
+    /// Sends a message to this session's own JID and waits for it to arrive.
     pub(super) async fn echo(&mut self, own: Jid) -> StepResult<()> {
         let body = base::random::hex_id();
         let message = Stanza::message(MessageType::Chat).to(own);
@@ -139,12 +138,12 @@ impl Client {
             Err(error) => error,
         };
         Err(failed(
-            text!("a message at {domain} did not arrive: {error}", domain = &self.domain),
+            text!("a test message on {domain} was not delivered: {error}", domain = &self.domain),
             see_the_log(),
         ))
     }
 
-    /// Sends a request to a domain, and returns the payload of the result.
+    /// Sends an IQ get to `domain` and returns the result's payload.
     pub(super) async fn get(&mut self, domain: &str, payload: &Element) -> Result<Element, ClientError> {
         let to = domain.parse().map_err(|_| ClientError::Unexpected)?;
         self.request(Stanza::iq(IqType::Get).to(to).child(payload)).await
@@ -154,7 +153,7 @@ impl Client {
         self.connection.close().await;
     }
 
-    /// Returns the socket, on which the TLS handshake must follow.
+    /// Negotiates STARTTLS and returns the socket, ready for the TLS handshake.
     async fn starttls(mut self) -> Result<Io, ClientError> {
         if self.open().await?.find("starttls", ns::TLS).is_none() {
             return Err(ClientError::NoStartTls);
@@ -175,6 +174,7 @@ impl Client {
         self.connection
             .write_element(&Element::new("response", ns::SASL).text(response));
         self.expect("success").await?;
+
         self.connection.restart();
         self.open().await?;
         let bind = Stanza::iq(IqType::Set).child(&Element::new("bind", ns::BIND));
@@ -183,7 +183,7 @@ impl Client {
         jid.ok_or(ClientError::Unexpected)
     }
 
-    /// Sends the stream header, and returns the features.
+    /// Sends the stream header and returns the stream features.
     async fn open(&mut self) -> Result<Element, ClientError> {
         self.connection.write_header(&StreamHeader {
             to: Some(self.domain.clone()),
@@ -198,14 +198,14 @@ impl Client {
 
     async fn request(&mut self, request: Stanza) -> Result<Element, ClientError> {
         let result = self.exchange(request).await?;
-        let payload = result
-            .children
-            .first()
-            .filter(|_| result.kind == Kind::Iq(IqType::Result));
+        if result.kind != Kind::Iq(IqType::Result) {
+            return Err(ClientError::Unexpected);
+        }
+        let payload = result.children.first();
         Ok(payload.ok_or(ClientError::Unexpected)?.to_element())
     }
 
-    /// Sends a stanza with a new id, and returns the next one with that id.
+    /// Sends `stanza` with a fresh ID and waits for the next stanza with that ID.
     async fn exchange(&mut self, stanza: Stanza) -> Result<Stanza, ClientError> {
         let id = base::random::hex_id();
         self.connection.write_stanza(&stanza.id(&id));
@@ -218,7 +218,7 @@ impl Client {
         }
     }
 
-    /// Reads an element that must have this name.
+    /// Reads the next element, failing unless it has the given name.
     async fn expect(&mut self, name: &str) -> Result<Element, ClientError> {
         match self.next_frame().await? {
             Frame::Element(element) if element.name == name => Ok(element),
@@ -243,12 +243,12 @@ impl Client {
     }
 }
 
-/// Advice for a failure inside the server.
+/// Returns the advice for an internal server failure.
 pub(super) fn see_the_log() -> Text {
-    text!("look for the reason in the log")
+    text!("see the log for details")
 }
 
-/// A text of the peer, fit for pages, mails and terminals.
+/// Truncates untrusted text and sanitizes it for display in the console, email and terminals.
 pub(super) fn excerpt(text: &str) -> String {
     ops::one_line(&text.chars().take(EXCERPT_CHARS).collect::<String>())
 }

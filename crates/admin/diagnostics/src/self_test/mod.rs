@@ -1,17 +1,15 @@
-//! The self-test: the server connects to a host by its public name, and does what a user does. `ops` stores the results.
+//! End-to-end self-test, in which the server connects to a virtual host by its public name and acts as a client.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the order of the steps | here |
-//! | DNS and TCP | `network` |
-//! | the comparison of certificates | `certificates` |
-//! | STARTTLS, the login and stanzas | `client` |
-//! | upload and download | `upload` |
-//! | relays for calls | `relays` |
-//! | the other side of the login | `self_test` in the crate `auth` |
+//! This module sequences the steps, and `ops` stores the results. The server side of the login is in `auth::self_test`.
 //!
-//! The messages of failed steps become warnings. They must not change from one test to the next, because a changed
-//! warning is sent again.
+//! - `network`: DNS resolution and TCP connections
+//! - `certificates`: detection of TLS interception
+//! - `client`: STARTTLS, login and stanza exchange
+//! - `upload`: HTTP upload and download
+//! - `relays`: TURN allocation
+//!
+//! Failure messages become health warnings. They must be stable across runs, because a warning whose text changes is
+//! sent again.
 
 mod certificates;
 mod client;
@@ -36,33 +34,34 @@ use crate::{Finding, Level};
 
 const SUBJECT: StaticText = StaticText("self-test");
 
-/// Timeout for one step. It may try several addresses.
+/// Timeout for one step, which may try several IP addresses.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The parts of the server that the self-test needs.
+/// Runs the self-test on this node.
 pub struct SelfTester {
-    /// Signs the login.
+    /// Signs the login challenge.
     pub authenticator: Authenticator,
-    /// The certificates of this server, and the trusted authorities.
+    /// Provides this node's certificates and the trusted CAs.
     pub certificates: CertificateManager,
-    /// The other members, which have certificates of their own.
+    /// Used to query peers, which have their own certificates.
     pub cluster: Arc<Cluster>,
-    /// Deletes the uploaded file.
+    /// Used to delete the test upload afterwards.
     pub files: Files,
-    /// Settings of the self-test.
+    /// Determines whether a TLS-terminating proxy is expected.
     pub settings: Live<SelfTestSettings>,
-    /// Settings of client streams.
+    /// Provides the allowlist of client networks.
     pub client_settings: Live<c2s::Settings>,
-    /// Port of the listener for clients with STARTTLS.
+    /// Port of the c2s STARTTLS listener, if any.
     pub starttls_port: Option<u16>,
-    /// Port of the listener for clients with direct TLS.
+    /// Port of the c2s direct TLS listener, if any.
     pub direct_tls_port: Option<u16>,
 }
 
-/// A value for the next steps, with the message of a step that has passed. A finding that is a note skips the step.
+/// A step's output and success message, or a finding. A note-level finding marks the step as skipped rather than
+/// failed.
 type StepResult<T> = Result<(T, Text), Finding>;
 
-/// The steps so far.
+/// The step results recorded so far.
 #[derive(Default)]
 struct Steps(Vec<SelfTestStep>);
 
@@ -83,8 +82,8 @@ impl SelfTester {
         steps.complete()
     }
 
-    /// Connects in each way that clients do, because an interception may take only one port. Returns the first stream
-    /// whose certificate is accepted.
+    /// Tries every connection method that clients use, because an attacker may intercept only one port. Returns the
+    /// first stream whose certificate is accepted.
     async fn connect(&self, domain: &str, verifier: &Verifier<'_>, steps: &mut Steps) -> Option<Client> {
         let mut accepted: Option<Client> = None;
         for service in network::services(domain, self.starttls_port, self.direct_tls_port).await {
@@ -102,14 +101,14 @@ impl SelfTester {
 }
 
 impl Steps {
-    /// Runs a step, and records it. Returns its value if it has passed.
+    /// Runs a step and records the result. Returns the step's output if it passed.
     async fn run<T>(&mut self, step: StepKind, work: impl Future<Output = StepResult<T>>) -> Option<T> {
         let began = Instant::now();
         let result = timeout(STEP_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
             let (name, secs) = (Text::from(step.label()), STEP_TIMEOUT.as_secs());
             Err(failed(
-                text!("the step \"{name}\" got no answer within {secs} s"),
-                text!("check the load of the servers, and any proxy in front of them"),
+                text!("step \"{name}\" timed out after {secs} s"),
+                text!("check the load on the nodes and on any proxy in front of them"),
             ))
         });
         let (value, finding) = match result {
@@ -120,7 +119,7 @@ impl Steps {
         value
     }
 
-    /// Skips steps for one reason.
+    /// Records each of `steps` as skipped.
     fn skip(&mut self, steps: &[StepKind], reason: &Text) {
         for step in steps {
             self.add(*step, skipped(reason.clone()), Duration::ZERO);
@@ -142,11 +141,11 @@ impl Steps {
         });
     }
 
-    /// Adds the steps that were not reached.
+    /// Marks the steps that never ran as skipped, and returns all results in order.
     fn complete(mut self) -> Vec<SelfTestStep> {
         let mut missing = StepKind::ALL.to_vec();
         missing.retain(|kind| self.0.iter().all(|it| it.step != *kind));
-        self.skip(&missing, &text!("needs an earlier step"));
+        self.skip(&missing, &text!("an earlier step did not pass"));
         self.0.sort_by_key(|it| it.step);
         self.0
     }

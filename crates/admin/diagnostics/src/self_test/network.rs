@@ -1,4 +1,4 @@
-//! Finds the server of a domain as a client does (RFC 6120 §3.2, XEP-0368), and connects to it.
+//! Resolves a domain and connects to it the way a client would (RFC 6120 §3.2, XEP-0368).
 
 use std::{
     io,
@@ -12,21 +12,22 @@ use tokio::{net::TcpStream, time::timeout};
 use super::{SUBJECT, failed};
 use crate::{Finding, addresses_of, dns::is_private, reach::srv_targets};
 
-/// Port of a domain without SRV records.
+/// Fallback port for a domain without SRV records.
 const DEFAULT_PORT: u16 = 5222;
-/// Timeout for the connection to one address.
+/// Timeout for each connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximum number of addresses that are tried for one service.
+/// Maximum number of socket addresses to try per service.
 const ADDRESSES_MAX: usize = 4;
 
-/// One way to connect.
+/// The endpoints for one connection method, either STARTTLS or direct TLS.
 pub(super) struct Service {
-    /// Names and ports, the preferred one first. There is at least one.
+    /// Hostnames and ports in order of preference. Never empty.
     targets: Vec<(String, u16)>,
     pub(super) is_direct_tls: bool,
 }
 
-/// The ways in which clients connect to a domain: at least one. The ports are those of this server's listeners.
+/// Discovers the services through which clients can reach `domain`, always returning at least one. The port arguments
+/// describe this node's listeners.
 pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tls_port: Option<u16>) -> Vec<Service> {
     let name = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
     let mut services = Vec::new();
@@ -40,8 +41,9 @@ pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tl
             services.extend(targets.map(|targets| Service { targets, is_direct_tls }));
         }
     }
+
     if services.is_empty() {
-        // Users of a private name enter the port by hand.
+        // With a private domain, users configure the port manually.
         let (port, is_direct_tls) = match (starttls_port, direct_tls_port) {
             (Some(port), _) if is_private(domain) => (port, false),
             (None, Some(port)) if is_private(domain) => (port, true),
@@ -56,7 +58,7 @@ pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tl
 }
 
 impl Service {
-    /// The service at one name and port.
+    /// Creates a service with a single target.
     pub(super) fn at(name: &str, port: u16) -> Self {
         Self {
             targets: vec![(name.to_owned(), port)],
@@ -64,25 +66,26 @@ impl Service {
         }
     }
 
-    /// The preferred port.
+    /// Returns the preferred target's port.
     pub(super) fn port(&self) -> u16 {
         self.targets[0].1
     }
 
-    /// Connects to the first address that answers.
+    /// Tries each socket address in turn and returns the first successful connection.
     pub(super) async fn connect(&self) -> Result<(TcpStream, SocketAddr), Finding> {
         let mut failure = None;
         for address in self.addresses().await {
             let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(socket) => {
-                    // Otherwise only the durations are longer.
+                    // Failing to set `TCP_NODELAY` only inflates the measured latency.
                     let _ = socket.set_nodelay(true);
                     return Ok((socket, address));
                 }
                 Err(error) => failure = failure.or(Some((address, error))),
             }
         }
+
         let name = &self.targets[0].0;
         Err(match failure {
             Some((address, error)) => unreachable(name, address, &error),
@@ -92,8 +95,8 @@ impl Service {
                 text!("add {name} to /etc/hosts"),
             ),
             None => failed(
-                text!("{name} has no address (A, AAAA) that this machine can resolve"),
-                text!("add one in DNS; hearth check shows the records that are missing"),
+                text!("{name} has no A or AAAA record that this machine can resolve"),
+                text!("add the DNS record; hearth check lists the missing ones"),
             ),
         })
     }
@@ -112,7 +115,7 @@ impl Service {
     }
 }
 
-/// The addresses of a name that needs no DNS: an IP address, or a name of this machine (RFC 6761 §6.3).
+/// Resolves names that need no DNS lookup: IP literals and localhost names (RFC 6761 §6.3).
 fn fixed_addresses(name: &str) -> Option<Vec<IpAddr>> {
     if name.rsplit('.').next() == Some("localhost") {
         return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
@@ -125,20 +128,21 @@ fn unreachable(name: &str, address: SocketAddr, error: &io::Error) -> Finding {
     if is_behind_nat(address).unwrap_or_default() {
         return Finding::warning(
             SUBJECT,
-            text!("this machine is behind NAT, and cannot reach {name} at {address}: {error}"),
+            text!("this machine is behind NAT and cannot reach {name} at {address}: {error}"),
             text!(
-                "try it from another network, because many routers block such connections only from inside. If it works \
-                 there, add {name} with this machine's local address to /etc/hosts. If not, forward port {port}"
+                "try connecting from another network, because many routers block such connections only from \
+                 inside. If that works, map {name} to this machine's local IP address in /etc/hosts. Otherwise, \
+                 forward port {port}"
             ),
         );
     }
     failed(
-        text!("{name} does not answer at {address}: {error}"),
-        text!("check that DNS points to this server, that it listens there, and that port {port} is open"),
+        text!("failed to connect to {name} at {address}: {error}"),
+        text!("check that DNS points to this server, that it listens on that IP address, and that port {port} is open"),
     )
 }
 
-/// Whether this machine would connect to a public address from a private one. Sends nothing.
+/// Returns whether `target` is public but would be reached from a private source address. Sends no packets.
 fn is_behind_nat(target: SocketAddr) -> io::Result<bool> {
     let any: IpAddr = match target {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -1,4 +1,4 @@
-//! XEP-0215: asks for the relays for calls, and allocates one at each TURN server with the credentials of the answer.
+//! Discovers TURN servers (XEP-0215) and allocates a relay on each, using the advertised credentials.
 
 use i18n::text;
 use ops::server::StepKind;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::calls;
 
-/// Maximum number of TURN servers that are tried.
+/// Maximum number of TURN servers to test.
 const RELAYS_MAX: usize = 6;
 
 struct Relay {
@@ -42,13 +42,13 @@ async fn ask(client: &mut Client) -> StepResult<Vec<Relay>> {
         Err(ClientError::Stanza(error)) if error.condition == Condition::ServiceUnavailable => Vec::new(),
         Err(error) => {
             return Err(failed(
-                text!("{domain} does not name its relays: {error}"),
+                text!("relay discovery failed on {domain}: {error}"),
                 see_the_log(),
             ));
         }
     };
     if relays.is_empty() {
-        return Err(skipped(text!("no relay for calls is set up")));
+        return Err(skipped(text!("no call relay is configured")));
     }
     let message = text!("relays offered: {count}", count = relays.len());
     relays.truncate(RELAYS_MAX);
@@ -56,7 +56,7 @@ async fn ask(client: &mut Client) -> StepResult<Vec<Relay>> {
 }
 
 impl Relay {
-    /// Reads a `<service/>`; `None` if it is no relay.
+    /// Parses a `<service/>` element. Returns `None` unless it describes a TURN server.
     fn parse(service: &Element) -> Option<Self> {
         let [kind, host, port, transport] = ["type", "host", "port", "transport"].map(|name| service.get(name));
         let host = host.map(|host| {
@@ -81,6 +81,6 @@ impl Relay {
     async fn allocate(&self) -> StepResult<()> {
         let server = &self.server;
         let relayed = calls::allocate(server, self.credentials.as_ref()).await?;
-        Ok(((), text!("{server} has allocated the relay {relayed}")))
+        Ok(((), text!("{server} allocated relay {relayed}")))
     }
 }

@@ -1,4 +1,4 @@
-//! XEP-0363: asks for a slot, uploads a small file, downloads it, and deletes it.
+//! Tests HTTP upload (XEP-0363) by requesting a slot, then uploading, downloading and deleting a small file.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::Finding;
 
-/// Maximum size of a response. A proxy may answer with a page of its own.
+/// Maximum response size, large enough for a proxy's own error page.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 
 type HttpError = Box<dyn std::error::Error + Send + Sync>;
@@ -33,7 +33,7 @@ type HttpError = Box<dyn std::error::Error + Send + Sync>;
 pub(super) async fn test(client: &mut Client, files: &Files, verifier: &Verifier<'_>, steps: &mut Steps) {
     if !files.settings().is_enabled {
         let all = [StepKind::UploadSlot, StepKind::Upload, StepKind::Download];
-        return steps.skip(&all, &text!("uploads are turned off"));
+        return steps.skip(&all, &text!("uploads are disabled"));
     }
     let Some((put, get)) = steps.run(StepKind::UploadSlot, slot(client)).await else {
         return;
@@ -49,7 +49,7 @@ pub(super) async fn test(client: &mut Client, files: &Files, verifier: &Verifier
     files.delete_for_self_test(get.path()).await;
 }
 
-/// Returns the addresses for the upload and for the download.
+/// Requests an upload slot and returns its PUT and GET URLs.
 async fn slot(client: &mut Client) -> StepResult<(Uri, Uri)> {
     let service = format!("{}{}", UploadService::PREFIX, client.domain);
     let request = Element::new("request", ns::HTTP_UPLOAD)
@@ -60,9 +60,9 @@ async fn slot(client: &mut Client) -> StepResult<(Uri, Uri)> {
         url("put").zip(url("get")).ok_or(ClientError::Unexpected)
     });
     match urls {
-        Ok(urls) => Ok((urls, text!("given by {service}"))),
+        Ok(urls) => Ok((urls, text!("granted by {service}"))),
         Err(error) => Err(failed(
-            text!("{service} gives no slot for a file: {error}"),
+            text!("failed to get an upload slot from {service}: {error}"),
             see_the_log(),
         )),
     }
@@ -78,10 +78,10 @@ async fn upload(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResult
 
 async fn download(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResult<()> {
     match send(verifier, Method::GET, url, String::new()).await? == content.as_bytes() {
-        true => Ok(((), text!("the same content came back"))),
+        true => Ok(((), text!("the download matches the upload"))),
         false => Err(failed(
             text!(
-                "{origin} returns content that differs from the upload",
+                "{origin} returned content that differs from the upload",
                 origin = origin(url)
             ),
             check_the_address(),
@@ -89,28 +89,29 @@ async fn download(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResu
     }
 }
 
-/// Sends a request, and returns the body of its response if that is a success.
+/// Sends a request and returns the response body. Any status other than 2xx is a failure.
 async fn send(verifier: &Verifier<'_>, method: Method, url: &Uri, body: String) -> Result<Bytes, Finding> {
     let (io, origin) = (connect(verifier, url).await?, origin(url));
     match exchange(io, &method, url, body).await {
         Ok((status, body)) if status.is_success() => Ok(body),
         Ok((status, _)) => Err(failed(
-            text!("{origin} answers {method} for a file with {status}"),
-            text!("check http.public_url, that a proxy forwards /upload, and the log for errors of the file store"),
+            text!("{origin} responded to the file {method} request with {status}"),
+            text!("check http.public_url, make sure that any proxy forwards /upload, and look for file store errors \
+                 in the log"),
         )),
         Err(error) => Err(failed(
-            text!("{origin} does not answer {method} for a file: {error}"),
+            text!("{origin} did not respond to the file {method} request: {error}"),
             check_the_address(),
         )),
     }
 }
 
-/// Connects to the server of a URL. HTTP proxies are common, so every trusted certificate is accepted.
+/// Connects to the URL's origin. Reverse proxies are common for HTTP, so any trusted certificate is accepted.
 async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
     let (name, is_plain) = (url.host().unwrap_or_default(), url.scheme_str() == Some("http"));
     let port = url.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
     let (socket, _) = Service::at(name, port).connect().await.map_err(|mut finding| {
-        finding.message = text!("the address for files does not work: {why}", why = finding.message);
+        finding.message = text!("the upload URL is unreachable: {why}", why = finding.message);
         finding.advice = finding
             .advice
             .map(|advice| text!("correct http.public_url, or {advice}"));
@@ -119,14 +120,16 @@ async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
     if is_plain {
         return Ok(socket.into());
     }
+
     let origin = origin(url);
     let connected = verifier.handshake(socket.into(), name, Some("http/1.1")).await;
     let connected = connected.map_err(|error| {
         failed(
-            text!("{origin} gives no encrypted connection: {error}"),
+            text!("failed to establish TLS with {origin}: {error}"),
             check_the_address(),
         )
     })?;
+
     let seen = Seen::of(&connected);
     if seen.is_trusted {
         return Ok(connected.io);
@@ -135,8 +138,8 @@ async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
         Some(true) => Ok(connected.io),
         None => Err(skipped(not_all_members())),
         Some(false) => Err(failed(
-            text!("{origin} presents a certificate that is not this server's, and that clients do not trust"),
-            text!("renew the certificate of the proxy, or add its authority to tls.trust"),
+            text!("{origin} presents an untrusted certificate that does not belong to this server"),
+            text!("renew the proxy's certificate, or add its CA to tls.trust"),
         )),
     }
 }
@@ -154,16 +157,16 @@ async fn exchange(io: Io, method: &Method, url: &Uri, body: String) -> Result<(S
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
         Ok::<_, HttpError>((head.status, body.to_bytes()))
     };
-    // An error of the connection is also an error of the request.
+    // A connection error also fails the request, so the connection's own result can be ignored.
     tokio::join!(response, connection).0
 }
 
-/// A URL without its path, which has the permission and changes each time.
+/// Returns the URL without its path, which contains the access token and differs on every run.
 fn origin(url: &Uri) -> String {
     let authority = url.authority().map_or("", |authority| authority.as_str());
     format!("{}://{authority}", url.scheme_str().unwrap_or_default())
 }
 
 fn check_the_address() -> Text {
-    text!("check http.public_url, and any proxy at that address")
+    text!("check http.public_url and any proxy at that URL")
 }

@@ -1,4 +1,4 @@
-//! SCRAM keys of a password (RFC 5802 §3).
+//! SCRAM key derivation (RFC 5802 §3).
 
 use protocol::sasl::{
     BadPassword, saslprep,
@@ -9,11 +9,13 @@ use storage::{Credentials, ScramKeys};
 /// XEP-0438 §3.2: at least 16 bytes.
 const SALT_BYTES: usize = 16;
 
-/// Derives SCRAM keys for both hash functions with this number of iterations. For imports, away from a running server:
-/// it takes milliseconds of CPU time, on purpose.
+/// Derives SCRAM-SHA-1 and SCRAM-SHA-256 keys from `password`.
+///
+/// Derivation deliberately costs milliseconds of CPU time, so this is meant for import tools rather than a running
+/// server.
 ///
 /// # Errors
-/// If the password is not valid.
+/// Fails if the password is invalid.
 pub fn password_keys(password: &str, iterations: u32) -> Result<Credentials, BadPassword> {
     let prepared = saslprep(password)?;
     let keys = |hash| {

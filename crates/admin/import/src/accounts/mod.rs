@@ -1,4 +1,4 @@
-//! Export and import of accounts, as [`AccountRecord`]s or as a document of XEP-0227.
+//! Account import and export, using [`AccountRecord`]s or an XEP-0227 document.
 
 mod document;
 mod keys;
@@ -27,28 +27,28 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ImportArchive>();
 }
 
-/// Accounts that an import creates in one transaction. Nobody else can create accounts of the host meanwhile.
+/// Maximum number of accounts per transaction. The transaction blocks all other account creation on the host.
 const ACCOUNTS_AT_ONCE: usize = 100;
 
-/// Maximum number of existing accounts that the result of an import names.
+/// Maximum number of pre-existing accounts listed in an import result.
 pub const EXISTING_NAMED_MAX: usize = 20;
 
-/// Export the accounts of one host with their SCRAM keys.
+/// Export a host's accounts with their SCRAM keys.
 ///
-/// Only for the command line on the server: with the keys, anybody can imitate this server towards its users.
+/// Available only from the local command line, because the keys allow anyone to impersonate this server to its users.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ExportAccounts {
-    /// The host. Default: the first one.
+    /// Host to export. Default: the first host.
     pub host: Option<String>,
-    /// Only names with this prefix.
+    /// Export only usernames with this prefix.
     #[serde(default)]
     pub prefix: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of exported accounts, by name.
+/// A page of exported accounts, sorted by username.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordPage {
     /// Accounts with their SCRAM keys, in the format of `hearth account export`.
@@ -95,20 +95,20 @@ impl Operation for ExportAccounts {
     }
 }
 
-/// Create accounts with their passwords or SCRAM keys, and their data. Existing accounts do not change.
+/// Create accounts with their passwords or SCRAM keys and their data. Existing accounts are left unchanged.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ImportAccounts {
-    /// Accounts with their SCRAM keys, in the format of `hearth account export`; or with a `password`.
+    /// Accounts in the format of `hearth account export`, each with either SCRAM keys or a `password`.
     #[serde(default)]
     #[schema(value_type = Vec<Object>)]
     pub records: Vec<AccountRecord>,
-    /// Instead of `records`: an XEP-0227 document.
+    /// An XEP-0227 document to import instead of `records`.
     pub document: Option<String>,
-    /// Create accounts even if their names look like those of other accounts of the host.
+    /// Create accounts even if their usernames are confusable with others on the same host.
     #[serde(default)]
     pub allow_lookalikes: bool,
-    /// Create the accounts of `document` without their private and published data and their messages, and locked. The
-    /// same request without this completes them. The command line sends large archives in between.
+    /// Create the accounts in `document` locked, and without their private XML, PEP data and messages. Repeat the
+    /// request without this option to complete them. The command line uploads large archives between the two requests.
     #[serde(default)]
     pub archives_follow: bool,
 }
@@ -118,37 +118,37 @@ pub struct ImportAccounts {
 pub struct ImportResult {
     /// Number of accounts created.
     pub created: u64,
-    /// Number of accounts that already existed. They did not change.
+    /// Number of accounts that already existed and were left unchanged.
     pub existing: u64,
-    /// Addresses of the first of them, at most 20.
+    /// JIDs of the first 20 accounts that already existed.
     pub existing_named: Vec<String>,
-    /// Addresses of created accounts without a password. Nobody can log in to them until they get one.
+    /// JIDs of accounts created without a password. Their users cannot log in until one is set.
     pub without_password: Vec<String>,
-    /// Number of created accounts whose only keys are for SCRAM-SHA-1. Many clients cannot log in to them until their
-    /// host is in the property `sasl.scram_sha_1_hosts`.
+    /// Number of accounts created with only SCRAM-SHA-1 keys. Many clients cannot log in to these accounts until the
+    /// host is added to the property `sasl.scram_sha_1_hosts`.
     pub sha_1_only: u64,
-    /// Accounts that were not created.
+    /// Accounts that were rejected.
     pub refused: Vec<RefusedAccount>,
-    /// Data that was left out of created accounts.
+    /// Data omitted from the created accounts.
     pub left_out: Vec<OmittedData>,
 }
 
-/// Data that was left out of a created account.
+/// Data omitted from an imported account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OmittedData {
-    /// Address of the account.
+    /// Bare JID of the account.
     pub jid: String,
-    /// The data, and the reason if there is a special one.
+    /// Description of the omitted data, with the reason where there is a specific one.
     #[schema(value_type = String)]
     pub what: Text,
 }
 
-/// An account that was not created.
+/// An account that the import rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedAccount {
-    /// The address.
+    /// The account's JID, as given in the input.
     pub jid: String,
-    /// Reason why it was not created.
+    /// Reason for the rejection.
     #[schema(value_type = String)]
     pub reason: Text,
 }
@@ -178,13 +178,13 @@ impl Operation for ImportAccounts {
             Some(xml) => importer.import_document(xml).await?,
             None => importer.import_records(&self.records).await?,
         };
-        tracing::info!(actor = %cx.actor, created = imported.created, "accounts were imported");
+        tracing::info!(actor = %cx.actor, created = imported.created, "imported accounts");
         Ok(imported)
     }
 }
 
 impl ImportResult {
-    /// Counts an account that already existed, and names it if it is one of the first.
+    /// Counts a pre-existing account, and lists its JID unless the list is full.
     fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
         if self.existing_named.len() < EXISTING_NAMED_MAX {
@@ -193,7 +193,7 @@ impl ImportResult {
     }
 }
 
-/// An account that an import can create.
+/// A validated account that is ready to be created.
 struct Candidate {
     jid: Jid,
     local: String,
@@ -203,7 +203,7 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// Created with its lock, so nobody can log in before the lock is set.
+    /// Builds the storage record. The lock is included so that there is no window in which a locked user could log in.
     fn to_new(&self) -> NewAccount<'_> {
         NewAccount {
             lock: self.lock.as_ref(),
@@ -213,17 +213,18 @@ impl Candidate {
     }
 }
 
-/// Imports the accounts of one request.
+/// Imports the accounts in one request.
 struct Importer<'a> {
     cx: Call<'a>,
     creator: Creator<'a>,
-    /// Whether the message archives of imported accounts follow in other requests. The accounts are then created
-    /// without their private and published data and their messages. Another import of them completes them.
+    /// Whether message archives will follow in separate requests. If so, accounts are created without their private
+    /// XML, PEP data and messages, and a second import completes them.
     expects_archives: bool,
 }
 
 impl Importer<'_> {
-    /// Passwords are replaced by keys one after another. For many accounts, the caller does that before.
+    /// Imports `records` in batches. Key derivation is sequential, so callers with many accounts should derive the keys
+    /// beforehand.
     async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
         let mut imported = ImportResult::default();
@@ -240,7 +241,7 @@ impl Importer<'_> {
         Ok(imported)
     }
 
-    /// Creates the accounts of some records, and adds the results to `imported`.
+    /// Creates the accounts for one batch of records and adds the results to `imported`.
     async fn create_candidates(
         &self,
         records: &[AccountRecord],
@@ -275,7 +276,7 @@ impl Importer<'_> {
         Ok(())
     }
 
-    /// Checks a record and derives its keys.
+    /// Validates a record and derives its SCRAM keys. `hosts` caches host IDs by domain.
     async fn check_record(
         &self,
         record: &AccountRecord,

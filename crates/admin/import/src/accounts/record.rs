@@ -1,4 +1,4 @@
-//! An account as one line of JSON: the format for moving accounts between servers and for creating them in bulk.
+//! The JSON Lines account format, used to move accounts between servers and to create them in bulk.
 
 use auth::PasswordError;
 use i18n::text;
@@ -12,13 +12,13 @@ use storage::{Account, Credentials};
 use super::password_keys;
 use crate::xep0227::Keys;
 
-/// An account to be exported or imported. An imported one has a password or keys.
+/// One exported or imported account. To be imported, it needs either a password or SCRAM keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccountRecord {
     /// Bare JID.
     pub jid: String,
-    /// Password in plain text, only for imports. It is replaced by its SCRAM keys.
+    /// Plaintext password, accepted only on import and converted to SCRAM keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Password>,
     /// RFC 5802 keys for SCRAM-SHA-1.
@@ -27,13 +27,13 @@ pub struct AccountRecord {
     /// RFC 7677 keys for SCRAM-SHA-256.
     #[serde(default, rename = "scram-sha-256", skip_serializing_if = "Option::is_none")]
     pub sha256: Option<Keys>,
-    /// Lock; while it is set, nobody can log in.
+    /// Account lock, which prevents logins while set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<Lock>,
 }
 
 impl AccountRecord {
-    /// Record of this account.
+    /// Builds the export record for a stored account.
     #[must_use]
     pub fn of(jid: String, account: &Account, credentials: &Credentials) -> Self {
         Self {
@@ -45,11 +45,10 @@ impl AccountRecord {
         }
     }
 
-    /// Replaces the password by SCRAM keys with this number of iterations. This takes milliseconds of CPU time, on
-    /// purpose.
+    /// Replaces the password with SCRAM keys. Derivation deliberately costs milliseconds of CPU time.
     ///
     /// # Errors
-    /// If the password is not valid, or the record has keys as well.
+    /// Fails if the password is invalid or the record also has keys.
     pub fn derive(&mut self, iterations: u32) -> Result<(), OpsError> {
         let Some(password) = self.password()? else {
             return Ok(());
@@ -61,10 +60,10 @@ impl AccountRecord {
         Ok(())
     }
 
-    /// Password of the record. None: it has keys.
+    /// Returns the plaintext password, or `None` if the record uses keys instead.
     ///
     /// # Errors
-    /// If the record has a password and keys.
+    /// Fails if the record has both.
     pub(crate) fn password(&self) -> Result<Option<&Password>, OpsError> {
         if self.password.is_some() && (self.sha1.is_some() || self.sha256.is_some()) {
             return Err(OpsError::Record(text!(
@@ -74,10 +73,10 @@ impl AccountRecord {
         Ok(self.password.as_ref())
     }
 
-    /// SCRAM keys of the record.
+    /// Decodes the record's SCRAM keys.
     ///
     /// # Errors
-    /// If there are no keys, or they do not fit their mechanism.
+    /// Fails if the record has no keys, or if they are invalid for their mechanism.
     pub fn credentials(&self) -> Result<Credentials, OpsError> {
         let sha1 = self
             .sha1

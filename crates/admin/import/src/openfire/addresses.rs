@@ -1,4 +1,4 @@
-//! Addresses in Openfire's data. They get the new domain, if there is one.
+//! Parses the JIDs in Openfire's data and, if the domain is changing, rewrites them to the new one.
 
 use data_encoding::{BASE32HEX, HEXLOWER};
 use i18n::{Text, text};
@@ -11,26 +11,28 @@ use crate::openfire::{
     tables::Tables,
 };
 
+/// Maps JIDs from Openfire's domains to the destination host.
 pub(crate) struct Addresses {
     host: String,
-    /// Openfire's domains, if they are not the host.
+    /// Openfire's domains, excluding any that equals `host`.
     old: Vec<String>,
-    /// Subdomains of Openfire's services. Other subdomains may be other servers.
+    /// Subdomains of Openfire's services. Any other subdomain may belong to a remote server and is not rewritten.
     services: Vec<String>,
-    /// Those of them that have chat rooms.
+    /// The subset of `services` that are MUC services.
     room_services: Vec<String>,
 }
 
 impl Addresses {
     pub(crate) fn new(options: &Options, properties: &Properties, tables: &Tables) -> Result<Self, Text> {
         let domain = |text: &str| Jid::from_parts(None, text.trim(), None).map(|jid| jid.to_string());
-        let named = |name: &String| domain(name).map_err(|_| text!("{name} is not a domain"));
+        let named = |name: &String| domain(name).map_err(|_| text!("{name} is not a valid domain"));
         let own = properties.get("xmpp.domain");
         let host = options.host.as_ref().map(named).transpose()?;
         let host = host.or_else(|| domain(own?).ok()).ok_or_else(no_domain)?;
         let mut old = options.aliases.iter().map(named).collect::<Result<Vec<_>, _>>()?;
         old.extend(own.map(str::to_lowercase));
         old.retain(|domain| *domain != host);
+
         let subdomains = |table| {
             Ok::<Vec<_>, Text>(
                 tables
@@ -62,7 +64,7 @@ impl Addresses {
         &self.host
     }
 
-    /// Parses an address, and gives it the new domain.
+    /// Parses a JID, rewriting an old domain to the new one.
     pub(crate) fn jid(&self, text: &str) -> Option<Jid> {
         let (bare, resource) = text
             .trim()
@@ -90,12 +92,12 @@ impl Addresses {
         .ok()
     }
 
-    /// The localpart of an address at the host.
+    /// Returns the localpart if `jid` is on the destination host.
     pub(crate) fn user<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
-        jid.local().filter(|_| jid.domain() == self.host)
+        if jid.domain() == self.host { jid.local() } else { None }
     }
 
-    /// The localpart for a user name or an address at the host.
+    /// Returns the localpart for `text`, which is either a username or a JID on the destination host.
     pub(crate) fn user_or_name(&self, text: &str) -> Option<String> {
         match text.contains('@') {
             true => self.user(&self.jid(text)?).map(str::to_owned),
@@ -103,13 +105,13 @@ impl Addresses {
         }
     }
 
-    /// The subdomain of an address at one of Openfire's services.
+    /// Returns the subdomain if `jid` belongs to one of Openfire's services.
     pub(crate) fn service<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
         let subdomain = jid.domain().strip_suffix(&self.host)?.strip_suffix('.')?;
         self.services.iter().any(|it| it == subdomain).then_some(subdomain)
     }
 
-    /// Whether an address is that of a room or an occupant at one of Openfire's services.
+    /// Returns whether `jid` is a room or occupant on one of Openfire's MUC services.
     pub(crate) fn is_in_room(&self, jid: &Jid) -> bool {
         jid.local().is_some()
             && self
@@ -117,7 +119,7 @@ impl Addresses {
                 .is_some_and(|it| self.room_services.iter().any(|known| known == it))
     }
 
-    /// Gives the addresses in XML the new domain. Texts of people stay as they are.
+    /// Rewrites the JIDs in `element` to the new domain, leaving user-written text untouched.
     pub(crate) fn rewrite(&self, element: &mut Element) {
         if self.old.is_empty() {
             return;
@@ -144,7 +146,8 @@ impl Addresses {
     }
 }
 
-/// The name of the group that an address stands for. Its localpart is the name in base 32, and its resource the name's MD5.
+/// Decodes the group name from an Openfire group JID, whose localpart is the name in base32hex and whose resource is
+/// the name's MD5 hash.
 pub(crate) fn group_in(address: &str) -> Option<String> {
     let ((local, _), (_, resource)) = (address.split_once('@')?, address.rsplit_once('/')?);
     let name = String::from_utf8(BASE32HEX.decode(local.to_uppercase().as_bytes()).ok()?).ok()?;

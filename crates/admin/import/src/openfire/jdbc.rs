@@ -1,11 +1,12 @@
-//! Addresses of databases as Java writes them.
+//! JDBC URL conversion.
 
 use i18n::{Text, text};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-/// Converts an address such as `jdbc:mysql://db/openfire?user=a`. Returns the URL for this server, and the password.
-/// `user` and `password` may be empty.
+/// Converts a JDBC URL such as `jdbc:mysql://db/openfire?user=a` to a Hearth database URL and a separate password.
+///
+/// `user` and `password` apply if the URL has no credentials, and may be empty.
 pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, String), Text> {
     let unknown = || {
         let address = without_secrets(jdbc);
@@ -21,13 +22,14 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
         "mysql" | "mariadb" => "mysql",
         _ => return Err(unknown()),
     };
-    // PostgreSQL allows the name of the database alone.
+    // PostgreSQL's driver accepts a database name without a hostname.
     let rest = if rest.starts_with("//") {
         rest.to_owned()
     } else {
         format!("//localhost/{rest}")
     };
     let mut url = Url::parse(&format!("{scheme}:{}", rest.replace("&amp;", "&"))).map_err(|_| unknown())?;
+
     let pairs = url
         .query()
         .unwrap_or_default()
@@ -47,6 +49,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
             .find(|(known, _)| known == name)
             .map(|(_, value)| value.as_str())
     };
+
     url.set_query(None);
     match scheme {
         "postgres" => url
@@ -64,7 +67,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
     Ok((url.into(), parameter("password").unwrap_or(password).to_owned()))
 }
 
-/// The encryption that the parameters of an address demand. As in Java, it is optional without any.
+/// Derives the PostgreSQL `sslmode` from the JDBC parameters. As in the JDBC driver, TLS is optional by default.
 fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     let is_unchecked = parameter("sslfactory").is_some_and(|class| class.ends_with("NonValidatingFactory"));
     match (parameter("sslmode"), is_true(parameter("ssl"))) {
@@ -75,7 +78,8 @@ fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     }
 }
 
-/// The same for the drivers of MySQL and MariaDB, which have different names for the modes.
+/// Derives the MySQL `ssl-mode` from the JDBC parameters. The MySQL and MariaDB drivers use different names for the
+/// modes.
 fn mysql_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> String {
     let mode = parameter("sslmode").map(str::to_lowercase);
     let mode = match mode.as_deref() {
@@ -95,18 +99,18 @@ fn is_true(value: Option<&str>) -> bool {
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// An address without its user, its password and its parameters. Any other text stays as it is.
+/// Strips the username, password and parameters from a database URL. Input that is not a URL is returned unchanged.
 pub(crate) fn without_secrets(address: &str) -> String {
     match address.split_once("://") {
         Some((scheme, rest)) => {
-            // A password among the parameters may have an `@`.
+            // Cut off any password parameter first, because it may contain an `@`.
             let rest = rest.split("password=").next().unwrap_or_default();
             let has_user = !scheme.starts_with("jdbc:");
-            let place = rest
-                .rsplit_once('@')
-                .filter(|_| has_user)
-                .map_or(rest, |(_, place)| place);
-            format!("{scheme}://{}", place.split(['?', ';']).next().unwrap_or_default())
+            let location = match rest.rsplit_once('@') {
+                Some((_, location)) if has_user => location,
+                _ => rest,
+            };
+            format!("{scheme}://{}", location.split(['?', ';']).next().unwrap_or_default())
         }
         None if address.starts_with("jdbc:") => address.split(':').take(2).collect::<Vec<_>>().join(":"),
         None => address.to_owned(),

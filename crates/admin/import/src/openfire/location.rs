@@ -1,4 +1,4 @@
-//! Finds Openfire's database and its files, from what the operator has named.
+//! Locates Openfire's database and configuration files, starting from the path or URL that the operator provided.
 
 use std::{
     fs,
@@ -22,21 +22,22 @@ use crate::{
     xep0227::{LenientXml, parse_leniently},
 };
 
-/// Places of the configuration and of the embedded database, seen from a directory that an operator may name. Debian's package
-/// has them in `/etc/openfire` and `/var/lib/openfire`, with links in its home directory.
+/// Directories searched for the configuration, relative to the given path. The Debian package uses `/etc/openfire` and
+/// `/var/lib/openfire`, but symlinks both from its home directory.
 const CONFIGURATIONS: [&str; 3] = ["conf", ".", "../conf"];
+/// Directories searched for the embedded database, relative to the given path.
 const EMBEDDED: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
-/// Number of the sequence for the audit log, in the table `ofID`. Only a running Openfire adds it.
+/// ID of the audit log sequence in `ofID`. The row exists only after Openfire has run.
 const AUDIT_SEQUENCE: i64 = 25;
 
 /// Openfire's database and files.
 pub(crate) struct Location {
     database: Database,
-    /// The file `security.xml`.
+    /// Path to `security.xml`, if found.
     pub(crate) security: Option<PathBuf>,
     /// The values in `openfire.xml`.
     pub(crate) xml_properties: XmlProperties,
-    /// Names of the installed plugins, as far as their directory is known.
+    /// Names of the installed plugins. Empty if the plugin directory is unknown.
     pub(crate) plugins: Vec<String>,
 }
 
@@ -44,7 +45,7 @@ enum Database {
     /// A dump, or the script of an embedded database.
     File(PathBuf),
     Url(String),
-    /// The one that `openfire.xml` names.
+    /// The database configured in `openfire.xml`.
     Configured,
 }
 
@@ -58,39 +59,42 @@ impl Location {
         }
         let home = if is_directory {
             Some(path)
+        } else if is_url {
+            None
         } else {
-            path.parent().filter(|_| !is_url)
+            path.parent()
         };
+
         let find = |places: [&str; 3], name: &str| {
             let mut found = home
                 .iter()
                 .flat_map(|home| places.map(|place| home.join(place).join(name)));
-            // Reading a file that may not be read gives the better error.
+            // Treat an inaccessible path as existing, so that reading it reports the permission error.
             found.find(|path| path.try_exists().unwrap_or(true))
         };
         let configuration = find(CONFIGURATIONS, "openfire.xml")
             .map(|path| read_xml(&path))
             .transpose()?;
         let xml_properties = configuration.as_ref().map(XmlProperties::of).unwrap_or_default();
+
         let provider = xml_properties.plain("connectionProvider.className");
-        // A server that began as Wildfire keeps that name for its files.
+        // Installations upgraded from Wildfire keep the old file names.
         let script = find(EMBEDDED, "openfire.script").or_else(|| find(EMBEDDED, "wildfire.script"));
-        let script = script.filter(|_| provider.is_none_or(|it| it.contains("Embedded")));
+        let is_embedded = provider.is_none_or(|class| class.contains("Embedded"));
         let database = match script {
             _ if is_url => Database::Url(source.to_owned()),
             _ if !is_directory => Database::File(path.to_owned()),
-            Some(script) => Database::File(script),
-            None if xml_properties.plain("database.defaultProvider.serverURL").is_some() => Database::Configured,
-            None => {
+            Some(script) if is_embedded => Database::File(script),
+            _ if xml_properties.plain("database.defaultProvider.serverURL").is_some() => Database::Configured,
+            _ => {
                 return Err(text!(
-                    "{source} has neither embedded-db/openfire.script nor a conf/openfire.xml that names a database: name \
-                     Openfire's directory, a dump, or the address of its database"
+                    "{source} contains neither embedded-db/openfire.script nor a conf/openfire.xml with database \
+                     settings: specify Openfire's directory, a dump, or a database URL"
                 ));
             }
         };
-        let plugins = home
-            .filter(|_| is_directory)
-            .and_then(|home| fs::read_dir(home.join("plugins")).ok());
+
+        let plugins = if is_directory { fs::read_dir(path.join("plugins")).ok() } else { None };
         let plugins = plugins.into_iter().flatten().flatten().map(|entry| entry.path());
         let plugins =
             plugins.filter(|path| path.is_dir() || path.extension().is_some_and(|it| it == "jar" || it == "war"));
@@ -111,7 +115,7 @@ impl Location {
         })
     }
 
-    /// Copies the tables. Also returns the reason to think that Openfire runs.
+    /// Spools the tables to temporary files. Also returns any evidence that Openfire is still running.
     pub(crate) async fn read(&self, security: &Security, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
         let (url, password) = match &self.database {
             Database::File(path) => {
@@ -128,18 +132,20 @@ impl Location {
                 jdbc::to_url(&value("serverURL")?, &value("username")?, &value("password")?)?
             }
         };
+
         progress.begin(StaticText("reading Openfire's database"), 0);
         let (mut tables, address) = (Collector::default(), jdbc::without_secrets(&url));
         let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
         let others = others
             .await
-            .map_err(|why| text!("Openfire's database {address} cannot be read: {why}. Start it, or name another address, a dump, or the file embedded-db/openfire.script"))?;
+            .map_err(|why| text!("failed to read Openfire's database {address}: {why}. Start it, or specify another URL, a dump, or \
+                 the file embedded-db/openfire.script"))?;
         let sign = (others > 0).then(|| text!("its database has other connections ({others})"));
         Ok((tables.finish()?, sign))
     }
 }
 
-/// Reads a dump, or an embedded database with its log and its large values.
+/// Reads a dump, or an embedded database together with its log and LOBs.
 fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
     let (mut tables, beside) = (Collector::default(), |extension| path.with_extension(extension));
     if !dump::read(path, &mut tables, progress)? {
@@ -149,8 +155,9 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
     if has_log {
         dump::read(&beside("log"), &mut tables, progress)?;
     }
+
     let mut tables = tables.finish()?;
-    // The script has no mark at its end.
+    // HSQLDB scripts have no trailer, so truncation has to be inferred.
     tables.may_be_cut = tables.is_last_empty();
     let has_run = tables
         .all("ofid")?
@@ -158,10 +165,11 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
         .any(|row| row.int("idtype") == Some(AUDIT_SEQUENCE));
     if tables.may_be_cut && has_run {
         return Err(text!(
-            "{file} is damaged: its last lines are missing. Copy it again, or make a new dump",
+            "{file} is truncated: its last lines are missing. Copy it again, or create a new dump",
             file = path.display()
         ));
     }
+
     tables.lobs = Lobs::open(&beside("lobs"), &tables)?;
     let is_open = fs::read_to_string(beside("properties")).is_ok_and(|state| state.contains("modified=yes"));
     Ok((
@@ -170,14 +178,14 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
     ))
 }
 
-/// Reads a file of the configuration.
+/// Reads one of Openfire's XML configuration files.
 pub(crate) fn read_xml(path: &Path) -> Result<Element, Text> {
     let (file, mut xml) = (fs::File::open(path), String::new());
     let read = file.and_then(|file| LenientXml::new(BufReader::new(file)).read_to_string(&mut xml));
     read.map_err(|error| unreadable(path, &error))?;
     let damaged = |_| {
         text!(
-            "{file} is damaged: it is not well-formed XML. Copy it again",
+            "{file} is corrupt: it is not well-formed XML. Copy it again",
             file = path.display()
         )
     };

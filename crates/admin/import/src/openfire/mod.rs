@@ -1,20 +1,18 @@
-//! Reads all data of an Openfire server (3.6 to 5) from its database, and turns it into [`records`](crate::records). It
-//! never writes to that database, and knows nothing of Hearth's: a [`Target`] stores the records.
+//! Reads an Openfire database (3.6 to 5) and converts it to [`records`](crate::records).
 //!
-//! The tables are first copied to temporary files. So the memory does not grow with the number of messages.
+//! This module never writes to the Openfire database and knows nothing about Hearth's; a [`Target`] stores the records.
+//! Tables are first spooled to temporary files, so memory use does not grow with the number of messages.
 //!
-//! | topic | file |
-//! |---|---|
-//! | where the data is: a directory, a dump or a database server | `location`, `jdbc` |
-//! | SQL of PostgreSQL, MySQL and HSQLDB | `dump/` |
-//! | the copies of the tables | `tables` |
-//! | keys and encrypted values | `security` |
-//! | system properties | `properties` |
-//! | addresses, and a new domain | `addresses` |
-//! | records, one file for each subject | `convert/` |
-//! | XML bodies of the Openfire REST API | `rest` |
-//! | batches for the target | `transfer` |
-//! | counts and notes for the operator | `report`, `plugins` |
+//! - `location`, `jdbc`: finding the data in a directory, dump or database server
+//! - `dump`: parsing PostgreSQL, MySQL and HSQLDB dumps
+//! - `tables`: the spooled tables
+//! - `security`: Openfire's keys and encrypted values
+//! - `properties`: Openfire's system properties
+//! - `addresses`: rewriting JIDs to a new domain
+//! - `convert`: building records, with one module per kind of data
+//! - `rest`: XML bodies of the Openfire REST API
+//! - `transfer`: sending batches to the target
+//! - `report`, `plugins`: counts and notes for the operator
 
 mod addresses;
 mod convert;
@@ -45,54 +43,55 @@ pub use convert::Counterpart;
 pub use report::{Count, NoteGroup, Report};
 pub use rest::{ReplaceVcard, parse_xml};
 
-/// Versions of Openfire's schema that can be read: those of 3.6 to 5.2.
+/// Supported Openfire schema versions, covering releases 3.6 to 5.2.
 const SCHEMAS: RangeInclusive<i64> = 20..=40;
 
-/// The place of Openfire's data, and how to take it over.
+/// Location of the Openfire data, and options for importing it.
 #[derive(Clone, Default, clap::Args)]
 #[group(id = "openfire_options")]
 pub struct Options {
-    /// Openfire's directory, a dump of its database, or the address of that, such as
+    /// Openfire's directory, a database dump, or a database URL such as
     /// `postgres://user:password@db.example.org/openfire`.
     #[arg(value_name = "DIRECTORY|DUMP|URL")]
     pub source: String,
-    /// Openfire's file security.xml, which has its keys. Default: the one in its directory, or beside the dump.
+    /// Path to security.xml, which holds Openfire's keys. Default: the file in Openfire's directory or next to the
+    /// dump.
     #[arg(long, value_name = "FILE")]
     pub security: Option<PathBuf>,
-    /// The domain here. All addresses get it. Default: the domain of Openfire.
+    /// Domain to import into. JIDs are rewritten to use it. Default: Openfire's domain.
     #[arg(long, value_name = "DOMAIN")]
     pub host: Option<String>,
-    /// Another domain that Openfire has had. Addresses there get the new domain, too.
+    /// A former domain of the Openfire server, whose JIDs are also rewritten to the new domain.
     #[arg(long = "alias", value_name = "DOMAIN")]
     pub aliases: Vec<String>,
-    /// Import although Openfire runs, or has crashed. Import again after it has stopped.
+    /// Import even if Openfire is running or has crashed. Repeat the import after stopping it.
     #[arg(long)]
     pub while_running: bool,
-    /// Go on although the keys do not fit. Values that are encrypted with them are left out.
+    /// Continue even if the keys do not match. Values that cannot be decrypted are skipped.
     #[arg(long)]
     pub without_key: bool,
-    /// Take the passwords in Openfire's database, although Openfire checks passwords elsewhere.
+    /// Import the passwords in Openfire's database even if Openfire uses external authentication.
     #[arg(long)]
     pub stored_passwords: bool,
-    /// Do not turn on the compliance archive, although the Monitoring plugin has recorded all messages.
+    /// Do not enable the compliance archive, even if the Monitoring plugin recorded all messages.
     #[arg(long)]
     pub no_compliance: bool,
 }
 
-/// Stores records.
+/// Destination for converted records.
 pub trait Target {
     /// Stores a batch.
     ///
     /// # Errors
-    /// If the database fails. Parts that are refused are in the outcome.
+    /// Fails only on database errors. Rejected records are reported in the outcome.
     fn store(&mut self, batch: &Batch) -> impl Future<Output = Result<Outcome, Text>>;
 }
 
-/// The present step of an import. Clones share it.
+/// Shared handle to an import's current step and progress.
 #[derive(Clone, Default)]
 pub struct Progress(Arc<Mutex<Option<(StaticText, u64, u64)>>>);
 
-/// A copy of Openfire's data.
+/// A snapshot of an Openfire server's data.
 #[derive(Clone)]
 pub struct Openfire(Arc<Data>);
 
@@ -105,7 +104,7 @@ pub(crate) struct Data {
     security: Security,
     properties: Properties,
     addresses: Addresses,
-    /// The reason to think that Openfire runs.
+    /// Evidence that Openfire is still running, if any.
     running: Option<Text>,
 }
 
@@ -113,7 +112,8 @@ impl Openfire {
     /// Finds Openfire's database and copies its tables.
     ///
     /// # Errors
-    /// If it cannot be read, is damaged, has an unknown schema, or does not fit the keys. The text says what to do.
+    /// Fails if the database is unreadable or corrupt, has an unsupported schema, or does not match the keys. The
+    /// message suggests a fix.
     pub async fn open(options: Options, progress: Progress) -> Result<Self, Text> {
         let location = Location::find(&options)?;
         let security = Security::read(location.security.as_deref())?;
@@ -139,22 +139,26 @@ impl Openfire {
         .await
     }
 
-    /// The domain of the host that gets the data.
+    /// Returns the domain of the destination host.
     #[must_use]
     pub fn host(&self) -> &str {
         self.0.addresses.host()
     }
 
-    /// Checks that Openfire does not run, unless the options allow that. Only a rehearsal is possible otherwise.
+    /// Checks that Openfire has stopped, unless `--while-running` was given. If this check fails, only a dry run is
+    /// allowed.
     ///
     /// # Errors
-    /// If it seems to run.
+    /// Fails if Openfire appears to be running.
     pub fn require_stopped(&self) -> Result<(), Text> {
-        match self.0.running.as_ref().filter(|_| !self.0.options.while_running) {
+        if self.0.options.while_running {
+            return Ok(());
+        }
+        match &self.0.running {
             None => Ok(()),
             Some(sign) => Err(text!(
-                "Openfire seems to be running: {sign}. It writes some data only when it stops. Stop it and import again; \
-                 if it has crashed, or for a first copy, add --while-running",
+                "Openfire seems to be running: {sign}. It writes some data only at shutdown, so stop it and import \
+                 again. If it has crashed, or to make an initial copy, add --while-running",
                 sign = sign.clone()
             )),
         }
@@ -162,14 +166,14 @@ impl Openfire {
 }
 
 impl Data {
-    /// Whether some rows could not be read, or may be missing.
+    /// Returns whether any rows were unreadable or may be missing.
     fn is_incomplete(&self) -> bool {
         !self.tables.unreadable.is_empty() || self.tables.may_be_cut
     }
 }
 
 impl Options {
-    /// The source without a password.
+    /// Returns the source with any password removed.
     #[must_use]
     pub fn shown_source(&self) -> String {
         jdbc::without_secrets(&self.source)
@@ -177,14 +181,14 @@ impl Options {
 }
 
 impl Progress {
-    /// The step, and the part of it that is done, in percent. `None` before the first one.
+    /// Returns the current step and its completion percentage, or `None` before the first step.
     #[must_use]
     pub fn get(&self) -> Option<(StaticText, u64)> {
         let now = *self.0.lock();
         now.map(|(step, done, total)| (step, (done * 100).checked_div(total).unwrap_or(0).min(100)))
     }
 
-    /// Begins a step with this amount of work.
+    /// Starts a step that consists of `total` units of work.
     fn begin(&self, step: StaticText, total: u64) {
         *self.0.lock() = Some((step, 0, total));
     }
@@ -208,16 +212,16 @@ fn schema_of(tables: &Tables) -> Result<i64, Text> {
             known = *SCHEMAS.end()
         )),
         None if tables.len("jiveversion") == 0 => Err(text!(
-            "this Openfire database is incomplete, because the table ofVersion has no schema version: make a new \
-             dump of all tables, with their data"
+            "the Openfire database is incomplete (no schema version in table ofVersion): create a new dump that \
+             includes all tables and their data"
         )),
         _ => Err(text!(
-            "the schema of the database is older than that of Openfire 3.6: update Openfire first"
+            "the database schema predates Openfire 3.6: update Openfire first"
         )),
     }
 }
 
-/// Starts work with files on a thread of its own.
+/// Runs file I/O on the blocking thread pool. The work starts immediately, before the future is polled.
 fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Text> + Send + 'static,
 ) -> impl Future<Output = Result<T, Text>> {

@@ -1,4 +1,4 @@
-//! Openfire's system properties. Old versions have some of them in `openfire.xml`.
+//! Openfire's system properties. Older versions keep some of them in `openfire.xml` instead of the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use protocol::Element;
 
 use crate::openfire::{security::Security, tables::Tables};
 
-/// The values in `openfire.xml`, by their paths with dots. An encrypted one has its IV, which may be empty.
+/// The values in `openfire.xml`, keyed by dotted path. Encrypted values carry an IV, which may be empty.
 #[derive(Default)]
 pub(crate) struct XmlProperties(BTreeMap<String, (String, Option<String>)>);
 
 /// All properties, decrypted.
 pub(crate) struct Properties {
     values: BTreeMap<String, String>,
-    /// Names of those that cannot be decrypted.
+    /// Names of the properties that could not be decrypted.
     pub(crate) undecryptable: BTreeSet<String>,
 }
 
@@ -35,12 +35,12 @@ impl XmlProperties {
         Self(values)
     }
 
-    /// A value as it is written.
+    /// Returns a value as stored, without decrypting it.
     pub(crate) fn plain(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|(value, _)| value.as_str())
     }
 
-    /// A value, decrypted. A missing one is empty.
+    /// Returns a decrypted value, or an empty string if the property is missing.
     pub(crate) fn get(&self, name: &str, security: &Security) -> Result<String, Text> {
         match self.0.get(name) {
             Some((value, Some(iv))) => security
@@ -64,17 +64,18 @@ impl Properties {
             .filter(is_system)
             .map(|name| (name.clone(), xml.get(name, security).ok()))
             .collect();
+
         for row in tables.all("ofproperty")? {
             let (name, value) = (row.text("name"), row.text("propvalue"));
             let is_listed = security.encrypted.iter().any(|listed| listed == name);
-            // The table's copies of the database's address may be out of date.
+            // Prefer `openfire.xml` for the connection settings, because the table's copies may be stale.
             if name.starts_with("database.") && all.contains_key(name) {
                 continue;
             }
             let clear = match (row.flag("encrypted"), is_listed) {
                 _ if value.is_empty() => Some(String::new()),
                 (true, _) => security.decrypt(value, row.get("iv")),
-                // The list also has names whose values Openfire will encrypt at its next start.
+                // A listed value may still be plaintext that Openfire will encrypt on its next start.
                 (false, true) => security
                     .decrypt(value, None)
                     .or_else(|| (!looks_encrypted(value)).then(|| value.to_owned())),
@@ -82,6 +83,7 @@ impl Properties {
             };
             all.insert(name.to_owned(), clear);
         }
+
         Ok(Self {
             undecryptable: all
                 .iter()
@@ -95,7 +97,7 @@ impl Properties {
         })
     }
 
-    /// A value that is not empty.
+    /// Returns the trimmed value, or `None` if it is missing or empty.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.values
             .get(name)
@@ -103,7 +105,7 @@ impl Properties {
             .filter(|value| !value.is_empty())
     }
 
-    /// Whether a property or list has a value, even one that cannot be decrypted.
+    /// Returns whether a property or list has a value, even one that cannot be decrypted.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         !self.list(name).is_empty() || self.undecryptable.contains(name)
     }
@@ -112,7 +114,7 @@ impl Properties {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The entries of a list: separated by commas, or in properties of their own below the name.
+    /// Returns a list's entries, which may be comma-separated or stored in numbered child properties.
     pub(crate) fn list(&self, name: &str) -> Vec<&str> {
         let is_entry = |other: &str| {
             other.strip_prefix(name).is_some_and(|rest| {
@@ -131,7 +133,8 @@ impl Properties {
         self.values.keys().chain(&self.undecryptable).map(String::as_str)
     }
 
-    /// The short class names of the providers for `auth`, `user`, `group` and so on. A hybrid one has several.
+    /// Returns the unqualified provider class names for `subject` (`auth`, `user`, `group` and so on). A hybrid
+    /// provider expands to its delegates.
     pub(crate) fn providers(&self, subject: &str) -> Vec<&str> {
         let short = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
         match short(&format!("provider.{subject}.className")) {
@@ -147,7 +150,7 @@ impl Properties {
         }
     }
 
-    /// Whether Openfire keeps this subject in its own tables, at least in part.
+    /// Returns whether Openfire stores at least some of the data for `subject` in its own tables.
     pub(crate) fn is_own(&self, subject: &str) -> bool {
         self.providers(subject)
             .iter()
@@ -155,13 +158,13 @@ impl Properties {
     }
 }
 
-/// Whether a value has the form that Blowfish or AES gives it.
+/// Returns whether `value` looks like Blowfish or AES ciphertext.
 fn looks_encrypted(value: &str) -> bool {
     let is_hex = value.len() >= 32 && value.len().is_multiple_of(16) && value.bytes().all(|it| it.is_ascii_hexdigit());
     is_hex || value.len() >= 24 && value.ends_with('=')
 }
 
-/// The error for a database that does not name its domain.
+/// Returns the error for a missing or invalid `xmpp.domain`.
 pub(crate) fn no_domain() -> Text {
     text!(
         "the property xmpp.domain is missing from the database or is not a valid domain: specify a domain with \

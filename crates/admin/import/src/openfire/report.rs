@@ -1,4 +1,4 @@
-//! What an import has done, or what it will do.
+//! The report that summarizes an import or a dry run.
 
 use std::collections::BTreeMap;
 
@@ -7,55 +7,55 @@ use serde::Serialize;
 
 use crate::records::{Category, Fate, Note, Outcome};
 
-/// Maximum number of places that are kept for one reason.
+/// Maximum number of locations kept per note group.
 const PLACES_MAX: usize = 10_000;
 
-/// Result of an import or a rehearsal.
+/// Result of an import or a dry run.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
-    /// Whether nothing was changed.
+    /// Whether this was a dry run, which changes nothing.
     pub is_rehearsal: bool,
-    /// The host that gets the data.
+    /// Domain of the destination host.
     pub host: String,
     /// Version of Openfire's schema.
     pub schema: i64,
-    /// The counts of all kinds of data that Openfire has.
+    /// Totals for each category of data found in Openfire.
     pub counts: BTreeMap<Category, Count>,
-    /// The places of all differences.
+    /// Data that was skipped or altered, grouped by reason.
     pub notes: Vec<NoteGroup>,
-    /// Things to know that concern the whole server.
+    /// Notices that concern the server as a whole.
     pub remarks: Vec<Text>,
-    /// Each installed plugin, and what becomes of it.
+    /// A migration note for each installed plugin.
     pub plugins: BTreeMap<String, Text>,
 }
 
-/// Numbers of one kind of data. The first is the sum of the next three.
+/// Totals for one category, where `found` equals `new + unchanged + left_out`.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Count {
-    /// In Openfire.
+    /// Present in Openfire.
     pub found: u64,
-    /// Taken over now.
+    /// Imported by this run.
     pub new: u64,
-    /// Taken over by an earlier import.
+    /// Already imported by an earlier run.
     pub unchanged: u64,
-    /// Not taken over.
+    /// Skipped.
     pub left_out: u64,
-    /// Taken over earlier, and deleted in Openfire since.
+    /// Imported by an earlier run, but since deleted in Openfire.
     pub removed: u64,
 }
 
-/// The notes with one reason.
+/// Notes that share a category and a reason.
 #[derive(Debug, Serialize)]
 pub struct NoteGroup {
-    /// The kind of data.
+    /// Kind of data affected.
     pub category: Category,
-    /// Whether it is left out. Otherwise it is taken over with a difference.
+    /// `true` if the data was skipped, `false` if it was imported with changes.
     pub is_loss: bool,
-    /// The reason.
+    /// Explanation for the operator.
     pub why: Text,
-    /// Number of the notes.
+    /// Total number of notes, including any beyond the cap on locations.
     pub count: u64,
-    /// Their places, each with its number of notes.
+    /// Number of notes per location.
     pub places: BTreeMap<String, u64>,
 }
 
@@ -64,7 +64,7 @@ impl Report {
         self.counts.entry(category).or_default()
     }
 
-    /// Adds a note about something that is counted as found.
+    /// Adds a note to its group. The caller is responsible for counting the item as found.
     pub(crate) fn note(&mut self, note: Note) {
         let Note {
             category,
@@ -105,7 +105,7 @@ impl Report {
 }
 
 impl NoteGroup {
-    /// The first `max` places in one line, and the number of the others.
+    /// Joins the first `max` locations into one line. Also returns the number of notes that the line does not cover.
     #[must_use]
     pub fn first_places(&self, max: usize) -> (String, u64) {
         let first = self.places.iter().take(max);

@@ -5,12 +5,12 @@ use protocol::{Element, ns};
 
 use crate::xep0227::parse_leniently;
 
-/// Replace the vCard of an account, as its own client would.
+/// Replace an account's vCard, as its own client would.
 #[derive(Debug)]
 pub struct ReplaceVcard {
     /// Bare JID of the account.
     pub jid: String,
-    /// The vCard; `None` empties it.
+    /// The new vCard, or `None` to clear it.
     pub xml: Option<String>,
 }
 
@@ -33,7 +33,7 @@ impl Operation for ReplaceVcard {
     }
 }
 
-/// Parses the body of a request; `None` if it is not well-formed XML.
+/// Parses a request body. Returns `None` if it is not well-formed XML.
 #[must_use]
 pub fn parse_xml(xml: &str) -> Option<Element> {
     parse_leniently(xml, "").ok().map(|(root, _)| root)

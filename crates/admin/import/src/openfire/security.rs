@@ -1,4 +1,4 @@
-//! Openfire's encryption of passwords and properties, with the keys in `conf/security.xml`.
+//! Decrypts Openfire's passwords and properties using the keys in `conf/security.xml`.
 
 use std::path::{Path, PathBuf};
 
@@ -17,25 +17,26 @@ use sha1::{Digest as _, Sha1};
 
 use crate::openfire::location::read_xml;
 
-/// The key and the IV with which every Openfire encrypts its master key.
+/// The hard-coded key and IV that every Openfire installation uses to encrypt its master key.
 const FIXED_KEY: [u8; 16] = 0xf246_5d2a_d173_0b18_cb86_95a3_b1e5_8927_u128.to_be_bytes();
 const FIXED_IV: [u8; 16] = 0xcd91_a7c5_278b_39e0_fa72_d029_8365_9d74_u128.to_be_bytes();
-/// Rounds of PBKDF2, from Openfire 5.1 on.
+/// PBKDF2 iteration count used since Openfire 5.1.
 const ROUNDS: u32 = 100_000;
 
-/// The content of `security.xml`. Without the file, Openfire's defaults.
+/// The contents of `security.xml`, or Openfire's defaults if the file is unavailable.
 #[derive(Default)]
 pub(crate) struct Security {
     path: Option<PathBuf>,
     master_key: Option<String>,
     salt: Option<Vec<u8>>,
-    /// Names of the encrypted properties, before the table had a column for that.
+    /// Names of encrypted properties, as recorded before `ofProperty` gained its `encrypted` column.
     pub(crate) encrypted: Vec<String>,
-    /// The ciphers for properties, which take a moment to derive.
+    /// Ciphers for properties, cached because key derivation is slow.
     ciphers: std::sync::OnceLock<Ciphers>,
 }
 
-/// Blowfish with the keys that Openfire derives from one text. A table can have values of both.
+/// Blowfish ciphers for both keys that Openfire derives from a passphrase (PBKDF2 and SHA-1). One table can contain
+/// values encrypted with either.
 pub(crate) struct Ciphers(Vec<Blowfish>);
 
 impl Security {
@@ -48,13 +49,14 @@ impl Security {
         else {
             return Err(text!("{file} is not Openfire's security.xml", file = path.display()));
         };
+
         let value = |outer, inner| {
             let text = encrypt.find(outer, "")?.find(inner, "")?.own_text();
             Some(text).filter(|text| !text.trim().is_empty())
         };
         let damaged = || {
             text!(
-                "{file} is damaged: its key cannot be read. Copy it again",
+                "{file} is corrupt: its key cannot be read. Copy it again",
                 file = path.display()
             )
         };
@@ -76,12 +78,12 @@ impl Security {
         self.path.is_some()
     }
 
-    /// The error for keys that do not fit.
-    #[expect(clippy::needless_pass_by_value, reason = "all callers make the text for it")]
+    /// Returns the error for data that the available key cannot decrypt.
+    #[expect(clippy::needless_pass_by_value, reason = "every caller passes a temporary")]
     pub(crate) fn wrong_key(&self, what: Text) -> Text {
         match &self.path {
             Some(path) => text!(
-                "{what} cannot be decrypted with the key in {file}: specify this Openfire's security.xml with \
+                "failed to decrypt {what} with the key in {file}: specify the matching security.xml with \
                  --security, or continue with --without-key",
                 file = path.display()
             ),
@@ -92,7 +94,7 @@ impl Security {
         }
     }
 
-    /// Derives the keys of a text.
+    /// Derives the Blowfish ciphers from a passphrase.
     pub(crate) fn ciphers(&self, key: &str) -> Ciphers {
         let new = self
             .salt
@@ -102,7 +104,8 @@ impl Security {
         Ciphers(keys.filter_map(|key| Blowfish::new_from_slice(&key).ok()).collect())
     }
 
-    /// Decrypts a property. The algorithm in the file may have changed since, so all are tried.
+    /// Decrypts a property. Every algorithm is tried, because the configured one may have changed since the value was
+    /// written.
     pub(crate) fn decrypt(&self, value: &str, iv: Option<&str>) -> Option<String> {
         let master = self.master_key.as_deref();
         let ciphers = || {
@@ -112,6 +115,7 @@ impl Security {
         if HEXLOWER_PERMISSIVE.decode(value.trim().as_bytes()).is_ok() {
             return ciphers().decrypt(value).next();
         }
+
         let mut key = FIXED_KEY;
         key.iter_mut()
             .zip(master.unwrap_or_default().bytes())
@@ -130,7 +134,8 @@ impl Security {
 }
 
 impl Ciphers {
-    /// The texts that a value can be: those with a correct padding that are valid UTF-16. Openfire checks neither.
+    /// Yields the candidate plaintexts, meaning those with valid padding and valid UTF-16. Openfire itself checks
+    /// neither.
     pub(crate) fn decrypt(&self, hex: &str) -> impl Iterator<Item = String> {
         let bytes = HEXLOWER_PERMISSIVE.decode(hex.trim().as_bytes()).unwrap_or_default();
         self.0.iter().filter_map(move |cipher| {
@@ -156,7 +161,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// The values are from Openfire itself.
+    /// The test vectors were generated by Openfire.
     #[test]
     fn passwords_are_decrypted_with_both_kinds_of_keys() {
         let security = Security {
@@ -207,7 +212,7 @@ mod tests {
             (false, iv, "XQV42ABA3n+Yz7eL48XnihEA0irALHOKtg==", None),
         ] {
             let security = Security {
-                master_key: master.clone().filter(|_| has_master),
+                master_key: if has_master { master.clone() } else { None },
                 ..Security::default()
             };
             assert_eq!(security.decrypt(value, iv).as_deref(), expected, "{value}");

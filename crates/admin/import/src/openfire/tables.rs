@@ -1,5 +1,6 @@
-//! Copies of Openfire's tables, in temporary files that have no names. Columns are found by name, because their order differs
-//! between databases. All names are in lower case here.
+//! Spools Openfire's tables to anonymous temporary files.
+//!
+//! Columns are accessed by name, because their order varies between databases. Table and column names are lowercased.
 
 use std::{
     borrow::Cow,
@@ -15,67 +16,69 @@ use std::{
 use i18n::{Text, text};
 use jiff::Timestamp;
 
-/// The tables that are read.
+/// The tables that the import needs.
 const WANTED: &str = "jiveversion ofversion ofid ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \
     ofrostergroups ofvcard ofoffline ofprivate ofprivacylist ofgroup ofgroupprop ofgroupuser ofextcomponentconf \
     ofremoteserverconf ofmucservice ofmucserviceprop ofmucroom ofmucroomretiree ofmucaffiliation ofmucmember \
     ofmucconversationlog ofpubsubnode ofpubsubitem ofpubsubaffiliation ofpubsubsubscription ofpubsubnodegroups \
     ofpubsubnodejids ofpubsubdefaultconf ofmessagearchive ofbookmark ofbookmarkperm ofbookmarkprop lobs lob_ids";
-/// The length that stands for NULL.
+/// Sentinel length that encodes NULL.
 const NULL: u32 = u32::MAX;
-/// Bytes that are read at once while a whole table is read.
+/// Read size for full table scans.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The tables of one database.
 #[derive(Default)]
 pub(crate) struct Tables {
     by_name: HashMap<String, Table>,
-    /// Names of the tables without rows.
+    /// Names of the tables that exist but have no rows.
     empty: Vec<String>,
-    /// Rows that could not be read, each with its table and its line.
+    /// Table name and line number of each row that failed to parse.
     pub(crate) unreadable: Vec<(String, u64)>,
-    /// Whether the end of the file may be missing.
+    /// Whether the input file may be truncated.
     pub(crate) may_be_cut: bool,
-    /// The large values of an embedded database.
+    /// Large objects, if the source is an embedded database.
     pub(crate) lobs: Option<crate::openfire::dump::Lobs>,
 }
 
-/// Collects the tables of a dump or a server. Those may have several databases or schemas.
+/// Collects tables from a dump or a database server, either of which may contain several databases or schemas.
 #[derive(Default)]
 pub(crate) struct Collector {
-    /// By schema, and by name as it is written.
+    /// Keyed by schema and table name, with the original case preserved.
     tables: BTreeMap<(String, String), Table>,
     pub(crate) unreadable: Vec<(String, u64)>,
-    /// The table that a server is sending.
+    /// The table currently being streamed from a database server.
     current: (String, String),
 }
 
-/// A row is its length, its line, and the length and the bytes of each value.
+/// A spooled table. Each row is encoded as its total length (`u32`), its source line (`u64`) and its length-prefixed
+/// values.
 #[derive(Default)]
 pub(crate) struct Table {
     columns: Arc<Vec<String>>,
     file: Option<BufWriter<File>>,
     bytes: u64,
     rows: u64,
-    /// The columns by which HSQLDB's log deletes rows. For each hash of their values, the offset before which rows are deleted.
+    /// Deletions replayed from the HSQLDB log: the key columns, and a map from key hash to the file offset below which
+    /// matching rows are deleted.
     deleted: (Vec<String>, HashMap<u64, u64>),
 }
 
-/// A row of a table.
+/// An encoded row, whose columns are decoded on access.
 pub(crate) struct Row {
     columns: Arc<Vec<String>>,
     bytes: Vec<u8>,
     offset: u64,
 }
 
-/// The rows of a table by the values of some columns.
+/// A hash index over a table that also tracks which rows have been claimed.
 pub(crate) struct Index<'a> {
     table: Option<&'a Table>,
-    /// Hash of the values, offset and length of the row, and whether it was taken. Sorted.
+    /// Sorted `(key hash, row offset, row length, is_taken)` tuples.
     entries: Vec<(u64, u64, u32, bool)>,
 }
 
-/// Whether the table with this name is read.
+/// Returns whether the import needs the table `name`.
 pub(crate) fn is_wanted(name: &str) -> bool {
     WANTED
         .split_whitespace()
@@ -87,7 +90,7 @@ impl Collector {
         self.tables.entry((schema.to_owned(), name.to_owned())).or_default()
     }
 
-    /// Chooses the schema that has Openfire's tables.
+    /// Selects the schema that contains Openfire's tables and flushes them for reading.
     pub(crate) fn finish(self) -> Result<Tables, Text> {
         let has_version =
             |((_, name), table): &(&(String, String), &Table)| name.eq_ignore_ascii_case("ofversion") && table.rows > 0;
@@ -101,13 +104,14 @@ impl Collector {
         if schemas.len() > 1 {
             let schemas = schemas.join(", ");
             return Err(text!(
-                "there are several databases of Openfire here ({schemas}): make a dump of one of them"
+                "found several Openfire databases ({schemas}): create a dump of just one of them"
             ));
         }
+
         let empty = self.tables.iter().filter(|(_, table)| table.rows == 0);
         let empty = empty.map(|((_, name), _)| name.to_lowercase()).collect();
         let mut by_name: HashMap<String, Table> = HashMap::new();
-        // MySQL may have `ofUser` beside `ofuser`. Openfire uses the former then, which sorts first.
+        // MySQL can have both `ofUser` and `ofuser`. Openfire uses the former, which sorts first.
         for ((schema, name), mut table) in self.tables {
             if table.rows > 0 && schemas.first().is_none_or(|chosen| *chosen == schema) {
                 table.file.as_mut().map_or(Ok(()), BufWriter::flush).map_err(no_space)?;
@@ -140,13 +144,13 @@ impl storage::TableReader for Collector {
         let table = self
             .tables
             .get_mut(&self.current)
-            .expect("a table comes before its rows");
+            .expect("tables are declared before their rows");
         table.add(0, values.iter().copied())
     }
 }
 
 impl Table {
-    /// Gives the table these columns, and no rows.
+    /// Resets the table to an empty one with the given columns.
     pub(crate) fn define(&mut self, columns: Vec<String>) {
         *self = Self {
             columns: Arc::new(columns),
@@ -158,7 +162,7 @@ impl Table {
         &self.columns
     }
 
-    /// The position of a column. An unknown one is added, and is NULL in earlier rows.
+    /// Returns a column's index. An unknown column is appended, and reads as NULL in earlier rows.
     pub(crate) fn position(&mut self, column: &str) -> usize {
         self.columns
             .iter()
@@ -169,7 +173,7 @@ impl Table {
             })
     }
 
-    /// Adds a row with the values of the first columns. `line` is 0 if it is not from a file.
+    /// Appends a row, which may omit trailing columns. `line` is 0 if the row did not come from a file.
     pub(crate) fn add<'a>(&mut self, line: u64, values: impl Iterator<Item = Option<&'a [u8]>>) -> Result<(), Text> {
         let mut row = [&[0; 4][..], &line.to_le_bytes()].concat();
         for value in values {
@@ -180,8 +184,9 @@ impl Table {
             row.extend(length.to_le_bytes());
             row.extend(text.unwrap_or_default().as_bytes());
         }
-        let length = u32::try_from(row.len()).map_err(|_| text!("the row in line {line} is too large"))?;
+        let length = u32::try_from(row.len()).map_err(|_| text!("the row on line {line} is too large"))?;
         row[..4].copy_from_slice(&length.to_le_bytes());
+
         let file = match self.file.take() {
             Some(file) => file,
             None => BufWriter::new(tempfile::tempfile_in(directory()).map_err(no_space)?),
@@ -191,7 +196,7 @@ impl Table {
         Ok(())
     }
 
-    /// Deletes the rows so far that have these values in these columns.
+    /// Deletes the rows added so far whose `columns` equal `values`.
     pub(crate) fn delete(&mut self, columns: Vec<String>, values: &[Option<Vec<u8>>]) {
         let values: Vec<_> = values
             .iter()
@@ -226,18 +231,19 @@ impl Table {
 }
 
 impl Tables {
-    /// Whether the last of Openfire's own tables exists, but has no rows. Openfire fills it at each start.
+    /// Returns whether the last table in Openfire's schema exists but is empty. Openfire populates it on every start,
+    /// so this suggests a truncated file.
     pub(crate) fn is_last_empty(&self) -> bool {
         const LAST: &str = "ofpubsubdefaultconf";
         self.empty.iter().any(|it| it == LAST) && self.len(LAST) == 0
     }
 
-    /// Number of rows of a table, including those that a log has deleted.
+    /// Returns a table's row count, including rows that the HSQLDB log deleted.
     pub(crate) fn len(&self, table: &str) -> u64 {
         self.by_name.get(table).map_or(0, |table| table.rows)
     }
 
-    /// Passes each row of a table to `visit`. A missing table has none.
+    /// Calls `visit` on each row of `table`. A missing table is treated as empty.
     pub(crate) fn each(&self, table: &str, mut visit: impl FnMut(Row) -> Result<(), Text>) -> Result<(), Text> {
         let Some(table) = self.by_name.get(table) else {
             return Ok(());
@@ -264,7 +270,7 @@ impl Tables {
         Ok(())
     }
 
-    /// All rows of a small table.
+    /// Loads an entire table into memory. Use only for small tables.
     pub(crate) fn all(&self, table: &str) -> Result<Vec<Row>, Text> {
         let mut rows = Vec::new();
         self.each(table, |row| {
@@ -274,7 +280,7 @@ impl Tables {
         Ok(rows)
     }
 
-    /// Indexes a table by a key that is made from each row.
+    /// Indexes a table by the key that `key` computes for each row.
     pub(crate) fn index(&self, table: &str, mut key: impl FnMut(&Row) -> String) -> Result<Index<'_>, Text> {
         let mut entries = Vec::new();
         self.each(table, |row| {
@@ -291,7 +297,7 @@ impl Tables {
 }
 
 impl Index<'_> {
-    /// The rows with this key, in the order of the table.
+    /// Returns the rows for `key` in table order, and marks them as claimed.
     pub(crate) fn take(&mut self, key: &str) -> Result<Vec<Row>, Text> {
         let Some(table) = self.table else { return Ok(Vec::new()) };
         let key = hash([key]);
@@ -304,7 +310,7 @@ impl Index<'_> {
         found.map(read).collect()
     }
 
-    /// The rows that nobody has taken.
+    /// Yields the rows that were never claimed with `take`.
     pub(crate) fn rest(&self) -> impl Iterator<Item = Result<Row, Text>> {
         let left = self
             .entries
@@ -316,7 +322,7 @@ impl Index<'_> {
 }
 
 impl Row {
-    /// The value of a column; `None` if it is NULL, or if there is no such column.
+    /// Returns a column's value, or `None` if it is NULL or the column does not exist.
     pub(crate) fn get(&self, column: &str) -> Option<&str> {
         let (mut rest, mut value) = (&self.bytes[12..], None);
         for _ in 0..=self.columns.iter().position(|known| known == column)? {
@@ -331,12 +337,12 @@ impl Row {
         str::from_utf8(value?).ok()
     }
 
-    /// Like [`Self::get`], but NULL is empty.
+    /// Like [`Self::get`], but maps NULL to an empty string.
     pub(crate) fn text(&self, column: &str) -> &str {
         self.get(column).unwrap_or_default()
     }
 
-    /// Like [`Self::get`], but `None` for an empty value, too.
+    /// Like [`Self::get`], but also returns `None` for an empty string.
     pub(crate) fn filled(&self, column: &str) -> Option<&str> {
         self.get(column).filter(|value| !value.is_empty())
     }
@@ -349,7 +355,8 @@ impl Row {
         matches!(self.text(column).trim(), "1" | "t" | "true" | "\u{1}")
     }
 
-    /// A time. Applications write small numbers for unknown times.
+    /// Parses a Unix time in milliseconds. Implausible values yield `None`, because applications store small numbers to
+    /// mean "unknown".
     pub(crate) fn time(&self, column: &str) -> Option<Timestamp> {
         const YEARS_1971_TO_2200: std::ops::Range<i64> = 31_536_000_000..7_258_118_400_000;
         self.int(column)
@@ -357,7 +364,7 @@ impl Row {
             .map(|millis| storage::time(millis * 1000))
     }
 
-    /// A place for a note: `name`, and the line of the row in its file.
+    /// Formats a location for a note: `name`, followed by the row's source line if it has one.
     pub(crate) fn place(&self, name: &str) -> String {
         match self.bytes[4..]
             .first_chunk()
@@ -369,7 +376,7 @@ impl Row {
     }
 }
 
-/// A value that is not UTF-8 comes from a table in MySQL's `latin1`.
+/// Decodes a value as UTF-8, falling back to MySQL's `latin1` (Windows-1252).
 fn as_text(value: &[u8]) -> Cow<'_, str> {
     str::from_utf8(value).map_or_else(
         |_| encoding_rs::WINDOWS_1252.decode_without_bom_handling(value).0,
@@ -383,7 +390,7 @@ fn hash<'a>(values: impl IntoIterator<Item = &'a str>) -> u64 {
     hasher.finish()
 }
 
-/// The directory for the copies. `/tmp` is often in the memory.
+/// Returns the spool directory. `/var/tmp` is preferred because `/tmp` is often memory-backed.
 fn directory() -> PathBuf {
     let is_default = std::env::var_os("TMPDIR").is_none() && tempfile::tempfile_in("/var/tmp").is_ok();
     if is_default {
@@ -396,7 +403,7 @@ fn directory() -> PathBuf {
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn no_space(error: io::Error) -> Text {
     text!(
-        "a temporary copy of Openfire's data cannot be stored in {directory}: {error}. Free up space there, or set \
+        "failed to store a temporary copy of Openfire's data in {directory}: {error}. Free up space there, or set \
          TMPDIR to another directory",
         directory = directory().display()
     )

@@ -1,4 +1,5 @@
-//! Passes the records to the target in batches. One thread converts rows while the target stores the batch before.
+//! Sends records to the target in batches. A blocking task converts the next batch while the target stores the current
+//! one.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -13,19 +14,19 @@ use crate::{
     records::{Batch, Category, Message, Note, Outcome, Part, Record, RecordKind},
 };
 
-/// Number of days that one batch marks.
+/// Maximum number of day markers per batch.
 const DAYS_AT_ONCE: usize = 1000;
 
-/// What the converter sends.
+/// One batch of converter output.
 #[derive(Default)]
 pub(crate) struct Converted {
     pub(crate) records: Vec<Record>,
     pub(crate) messages: Vec<(Category, Message)>,
-    /// Marks for the days whose messages were sent before, with their numbers since 1970.
+    /// Markers for the days whose messages have all been sent, each paired with its day number since the Unix epoch.
     pub(crate) days: Vec<(i64, Record)>,
-    /// Notes about what the records do not have. A loss also counts as found.
+    /// Notes on skipped or altered data. Skipped data still counts as found.
     pub(crate) notes: Vec<Note>,
-    /// Messages that an earlier import has taken over.
+    /// Number of messages per category that an earlier import already stored.
     pub(crate) unchanged: Vec<(Category, u64)>,
     pub(crate) remarks: Vec<Text>,
 }
@@ -33,27 +34,30 @@ pub(crate) struct Converted {
 struct Transfer<'a, T> {
     target: &'a mut T,
     report: Report,
-    /// Numbers of the accounts and rooms that can get messages.
+    /// Database IDs of the accounts and rooms that can receive messages.
     owners: HashMap<(RecordKind, String), i64>,
-    /// Those that the target has left out.
+    /// Accounts and rooms that the target rejected.
     refused: HashSet<(RecordKind, String)>,
     changed_rooms: BTreeSet<String>,
-    /// The records of earlier imports. If the target leaves one of them out, it was deleted there.
+    /// Previously imported records. If the target rejects one of these, it has since been deleted in Hearth.
     known: HashSet<(RecordKind, String)>,
-    /// The days of the messages whose owners the target has left out. A later import may be able to store them.
+    /// Days with messages whose owner was rejected. They get no marker, so that a later import can retry them.
     open_days: HashSet<i64>,
     is_incomplete: bool,
 }
 
 impl Openfire {
-    /// Takes everything over, or only tells what that would do. It can be cancelled at any moment.
+    /// Imports all data into `target` or, in a dry run, only reports what would be imported. Safe to cancel at any
+    /// point.
     ///
     /// # Errors
-    /// If Openfire runs, or the target fails. What is stored by then stays, and another call goes on from there.
+    /// Fails if Openfire is running or the target fails. Data that was already stored is kept, and the next call
+    /// resumes from there.
     pub async fn transfer(&self, target: &mut impl Target, is_rehearsal: bool) -> Result<Report, Text> {
         if !is_rehearsal {
             self.require_stopped()?;
         }
+
         let mut transfer = Transfer {
             target,
             report: self.empty_report(is_rehearsal)?,
@@ -72,6 +76,7 @@ impl Openfire {
             })
             .await?
             .known;
+
         let ((sender, mut receiver), data) = (mpsc::channel(1), Arc::clone(&self.0));
         let known: HashSet<_> = known.into_iter().collect();
         transfer.known.clone_from(&known);
@@ -80,6 +85,7 @@ impl Openfire {
             transfer.pass_on(converted).await?;
         }
         converting.await?;
+
         let changed_rooms = Vec::from_iter(std::mem::take(&mut transfer.changed_rooms));
         for rooms in changed_rooms.chunks(100) {
             transfer
@@ -139,6 +145,7 @@ impl<T: Target> Transfer<'_, T> {
         for part in records.iter().flat_map(|record| &record.parts) {
             self.report.count(part.key().0).found += 1;
         }
+
         for record in &mut records {
             self.withhold_rights(record);
         }
@@ -165,6 +172,7 @@ impl<T: Target> Transfer<'_, T> {
                     .cloned(),
             );
         }
+
         self.pass_on_messages(messages).await?;
         let days = days.into_iter().filter(|(day, _)| !self.open_days.contains(day));
         for days in Vec::from_iter(days.map(|(_, mark)| mark)).chunks(DAYS_AT_ONCE) {
@@ -177,12 +185,13 @@ impl<T: Target> Transfer<'_, T> {
         Ok(())
     }
 
-    /// Leaves out the rights of accounts that the target has left out. Somebody else may have their names.
+    /// Drops the affiliations and subscriptions of rejected accounts, because another user may hold the same JID in
+    /// Hearth.
     fn withhold_rights(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
             let holder = match &part {
                 Part::Affiliation { jid, affiliation, .. } | Part::NodeAffiliation { jid, affiliation, .. } => {
-                    Some(jid).filter(|_| affiliation != "outcast")
+                    if affiliation == "outcast" { None } else { Some(jid) }
                 }
                 Part::Subscription { jid, .. } => Some(jid),
                 _ => None,
@@ -192,7 +201,7 @@ impl<T: Target> Transfer<'_, T> {
                 domain == self.report.host && self.refused.contains(&(RecordKind::Account, name.to_owned()))
             });
             if is_refused {
-                let ((category, key), why) = (part.key(), text!("its account was left out, or was deleted here"));
+                let ((category, key), why) = (part.key(), text!("the account was skipped, or was deleted in Hearth"));
                 self.report.note(Note {
                     category,
                     is_loss: true,
@@ -209,8 +218,8 @@ impl<T: Target> Transfer<'_, T> {
         let (mut categories, mut messages) = (Vec::new(), Vec::new());
         for (category, mut message) in converted {
             self.report.count(category).found += 1;
-            if let Some(missing) = self.find_owners(&mut message).filter(|_| message.copies.is_empty()) {
-                let why = text!("their account or room does not exist, or was left out");
+            if let Some(missing) = self.find_owners(&mut message) && message.copies.is_empty() {
+                let why = text!("the account or room does not exist or was skipped");
                 self.report.note(Note {
                     category,
                     is_loss: true,
@@ -229,6 +238,7 @@ impl<T: Target> Transfer<'_, T> {
             ));
             messages.push(message);
         }
+
         let is_new = match self.report.is_rehearsal || messages.is_empty() {
             true => vec![true; messages.len()],
             false => {
@@ -243,13 +253,15 @@ impl<T: Target> Transfer<'_, T> {
         for ((category, room), is_new) in categories.into_iter().zip(is_new) {
             let count = self.report.count(category);
             *(if is_new { &mut count.new } else { &mut count.unchanged }) += 1;
-            self.changed_rooms
-                .extend(room.filter(|_| is_new && !self.report.is_rehearsal));
+            if is_new && !self.report.is_rehearsal {
+                self.changed_rooms.extend(room);
+            }
         }
         Ok(())
     }
 
-    /// Gives each copy of a message the number of its owner, or removes it. Returns the name of an owner that is missing.
+    /// Fills in the owner ID for each copy of a message, and drops the copies whose owner is missing. Returns the name
+    /// of a missing owner, if any.
     fn find_owners(&mut self, message: &mut Message) -> Option<String> {
         let mut missing = None;
         message.copies.retain_mut(|copy| {
@@ -280,8 +292,8 @@ impl<T: Target> Transfer<'_, T> {
         let mut outcome = stored.map_err(|why| match is_rehearsal {
             true => why,
             false => text!(
-                "the import has stopped: {why}. The data imported so far is intact. If the disk of Hearth's database \
-                 is full, free up space. Then import again to continue where it stopped"
+                "the import stopped: {why}. The data imported so far is intact. If Hearth's database is out of \
+                 disk space, free some up. Then run the import again to resume"
             ),
         })?;
         self.report.add(&mut outcome);

@@ -1,4 +1,5 @@
-//! Accounts with their data. New ones are created together, with their rosters, block lists and vCards.
+//! Stores accounts and their data. New accounts are created in bulk, together with their rosters, blocklists and
+//! vCards.
 
 use std::thread;
 
@@ -16,13 +17,13 @@ use super::{
 };
 use crate::records::{Category, Part, RecordKind};
 
-/// What the other server has allowed fits. The limits of this one apply to what users add.
+/// Anything that the source server allowed is accepted. Hearth's quotas apply only to what users add later.
 const NO_QUOTA: ListQuota = ListQuota {
     items: usize::MAX,
     bytes: usize::MAX,
 };
 
-/// The data that a new account is created with.
+/// The data stored in the same transaction that creates an account.
 #[derive(Default)]
 struct FirstData {
     credentials: Credentials,
@@ -55,10 +56,11 @@ impl Writer<'_> {
             change.refuse_after(stored)?;
         }
         if self.is_rehearsal {
-            let owners = new.iter().map(|it| (RecordKind::Account, it.record.name.clone(), 0));
+            let owners = new.iter().map(|change| (RecordKind::Account, change.record.name.clone(), 0));
             self.outcome.owners.extend(owners);
             return Ok(());
         }
+
         let mut times = Vec::new();
         for (made, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
             let stored = async {
@@ -80,18 +82,19 @@ impl Writer<'_> {
         Ok(self.cx.storage.log().add_backdated(offline).await.map(drop)?)
     }
 
-    /// Returns the ID of each account, or the reason why it was not created.
+    /// Creates accounts in bulk, returning either an ID or an error for each.
     async fn create_accounts(
         &self,
         changes: &mut [&mut Change<'_>],
     ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
         let mut first = Vec::new();
-        // Each password occupies a processor until its keys are derived.
+        // Key derivation is CPU-bound, so run one per CPU.
         for some in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
             for data in join_all(some.iter_mut().map(|change| self.first_data(change))).await {
                 first.push(data?);
             }
         }
+
         let data = first.iter().map(|first| NewAccountData {
             contacts: &first.contacts,
             contacts_quota: NO_QUOTA,
@@ -112,16 +115,17 @@ impl Writer<'_> {
                 source: OriginKind::Import,
                 ..NewAccount::open(self.host.id, &change.record.name, &first.credentials)
             });
+
         let (new, accounts, mut made) = (new.collect::<Vec<_>>(), self.cx.storage.accounts(), Vec::new());
         for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
-            // The second attempt, alone, tells what is wrong with the account.
+            // Retry a failed account on its own to get the specific error.
             let created = match id {
                 Some(id) => Ok(Creation::Made(id)),
                 None => accounts.add(new).await,
             };
             made.push(match created {
                 Ok(Creation::Made(id)) => Ok(id),
-                Ok(_) => Err(OpsError::Refused(text!("the name is reserved or taken here"))),
+                Ok(_) => Err(OpsError::Refused(text!("the name is reserved or already taken in Hearth"))),
                 Err(error) => Err(error.into()),
             });
         }
@@ -155,7 +159,7 @@ impl Writer<'_> {
                 ..
             } => loop {
                 match self.cx.authenticator.import_credentials(password).await {
-                    // Logins come first.
+                    // Back off, because logins take priority.
                     Err(auth::PasswordError::Busy) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
                     derived => return Ok(derived?),
                 }
@@ -168,7 +172,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Applies the changes to an account that exists. If it is not from an import, it keeps its password and its vCard.
+    /// Applies changes to an existing account. An account that was not created by an import keeps its password and
+    /// vCard.
     async fn update_account(
         &mut self,
         account: &Account,
@@ -189,6 +194,7 @@ impl Writer<'_> {
         if self.is_rehearsal || change.is_empty() {
             return Ok(());
         }
+
         let is_locked_by_import = account.lock.as_ref().is_some_and(|it| it.reason == lock(None).reason);
         let has_lock = change.record.parts.iter().any(|part| matches!(part, Part::Lock { .. }));
         if is_locked_by_import && !has_lock && (change.was_deleted() || change.removed(Category::Locks).count() > 0) {
@@ -214,6 +220,7 @@ impl Writer<'_> {
                 _ => {}
             }
         }
+
         for part in change.parts.clone() {
             let stored = self
                 .update_first_data(account, part, change.knows(part) || change.was_deleted())
@@ -225,7 +232,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Refuses the data of the other server for an account that a stranger may have, and keeps the password of another one.
+    /// Guards an account that predates the import. The record is rejected if the account was self-registered, because
+    /// it may belong to a different user. Otherwise, notes that any existing password is kept.
     async fn protect_own_data(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
@@ -239,18 +247,18 @@ impl Writer<'_> {
             Some(OriginKind::OpenRegistration | OriginKind::Invitation | OriginKind::UserInvitation)
         ) {
             return Err(OpsError::Refused(text!(
-                "somebody has registered this name here: delete that account, and import again"
+                "a user has already registered this name in Hearth: delete that account and import again"
             )));
         }
         let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
-            let why = text!("the account already exists here and keeps its current password");
+            let why = text!("the account already exists in Hearth and keeps its current password");
             change.remark(&(Category::Passwords, String::new()), why);
         }
         Ok(())
     }
 
-    /// Locks an account that the other server no longer has. Its data stays.
+    /// Locks an account that was deleted on the source server, keeping its data.
     async fn lock_deleted(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         change.removed.retain(|(category, _)| *category == Category::Accounts);
         let Some(key) = change.removed.first().cloned() else {
@@ -259,11 +267,11 @@ impl Writer<'_> {
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
             change.remark(
                 &key,
-                text!("removed on the old server, but kept because it is the last owner here"),
+                text!("removed on the old server, but kept because it is the last owner in Hearth"),
             );
             return Ok(());
         }
-        change.remark(&key, text!("removed on the old server, so the account is locked here"));
+        change.remark(&key, text!("removed on the old server, so the account is locked in Hearth"));
         match self.is_rehearsal {
             true => Ok(()),
             false => {
@@ -273,7 +281,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Stores a part that a new account would be created with. `is_update`: an earlier import has stored it.
+    /// Updates a part that is normally stored at account creation. `is_update` is true if an earlier import stored the
+    /// part.
     async fn update_first_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
         let (storage, id, jid) = (&self.cx.storage, account.id, self.address(&account.localpart)?);
         match part {
@@ -311,7 +320,7 @@ impl Writer<'_> {
             }
             Part::Vcard { .. } => {
                 return Err(OpsError::Refused(text!(
-                    "the account already exists here and has a vCard"
+                    "the account already exists in Hearth and has a vCard"
                 )));
             }
             _ => {
@@ -327,7 +336,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Stores what an account is not created with. Its offline messages are added to `offline`.
+    /// Stores the data that is not part of account creation. Offline messages are appended to `offline` for the caller
+    /// to store.
     async fn store_other_data(
         &self,
         id: AccountId,
@@ -358,6 +368,7 @@ impl Writer<'_> {
             };
             change.check(part, stored)?;
         }
+
         self.store_old_bookmarks(id, change).await?;
         let owner = NodeOwner {
             jid: jid.to_string(),
@@ -366,7 +377,7 @@ impl Writer<'_> {
         self.store_nodes(&owner, change).await
     }
 
-    /// Changes the bookmarks in private XML (XEP-0048). Those that the user has made here stay.
+    /// Updates the bookmarks in private XML (XEP-0048), preserving those that the user added in Hearth.
     async fn store_old_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
         let mut changed: Vec<&str> = change.removed(Category::Bookmarks).collect();
         let mut new = Vec::new();
@@ -379,6 +390,7 @@ impl Writer<'_> {
         if changed.is_empty() {
             return Ok(());
         }
+
         let private = self.cx.storage.private();
         let stored = private.get(id, "storage", ns::OLD_BOOKMARKS).await?;
         let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
@@ -392,7 +404,7 @@ impl Writer<'_> {
             .await?)
     }
 
-    /// Finds an account that an import has stored.
+    /// Looks up an account, failing unless an import stored it.
     pub(super) async fn imported_account(&self, localpart: &str) -> Result<Account, OpsError> {
         let name = super::record_name(RecordKind::Account, localpart);
         let is_imported = !self
@@ -403,8 +415,10 @@ impl Writer<'_> {
             .await?
             .is_empty();
         let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
-        let missing = || OpsError::Refused(text!("its account was left out, or was deleted here"));
-        account.filter(|_| is_imported).ok_or_else(missing)
+        match account {
+            Some(account) if is_imported => Ok(account),
+            _ => Err(OpsError::Refused(text!("the account was skipped, or was deleted in Hearth"))),
+        }
     }
 
     pub(super) fn address(&self, localpart: &str) -> Result<Jid, OpsError> {

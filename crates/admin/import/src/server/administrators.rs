@@ -1,8 +1,9 @@
-//! Imported administrators.
+//! Grants the owner role to imported administrators.
 //!
-//! A matching name proves nothing, so an account becomes an owner only if it has the administrator's own credential: the
-//! same password, or the same authentication backend. A weak password gets no role at all. Forcing a change at the first
-//! login would not help, because whoever guesses the password could make that change.
+//! A matching username proves nothing, so an account becomes an owner only if it has the administrator's own
+//! credential: the same password, or the same authentication backend. An account with a weak password gets no role at
+//! all. Forcing a change at first login would not help, because an attacker who guessed the password could make that
+//! change.
 
 use auth::PasswordRules;
 use ops::{
@@ -26,7 +27,8 @@ const DEFAULT_PASSWORD: &str = "admin";
 const SHA_1_BYTES: usize = 20;
 
 impl Writer<'_> {
-    /// Grants roles, and names each new owner in the report. Call it after the record's backends have been stored.
+    /// Grants roles and lists each new owner in the report. Must be called after the record's backends have been
+    /// stored.
     pub(super) async fn store_administrators(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
         let record = change.record;
         for part in &record.parts {
@@ -60,7 +62,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Leaves out a weak password that would replace an administrator's.
+    /// Skips a weak password that would replace an administrator's current one.
     pub(super) async fn reject_weak_password(
         &self,
         account: &Account,
@@ -107,7 +109,7 @@ impl Writer<'_> {
             self.cx.storage.accounts().mark_weak_password(imported.id).await?;
             return Err(weak_password());
         }
-        // With an owner who cannot log in, the server would not offer its set-up any more.
+        // Creating an owner who cannot log in would disable first-run setup.
         if account.is_none() || imported.is_locked(self.cx.now()) {
             return Err(cannot_log_in());
         }
@@ -137,12 +139,12 @@ impl Writer<'_> {
             return Ok(());
         }
         Err(OpsError::Refused(text!(
-            "the account has a different password or authentication backend here: if it belongs to the same person, run \
-             hearth admin grant"
+            "the account has a different password or authentication backend in Hearth: if it belongs to the same \
+             user, run hearth admin grant"
         )))
     }
 
-    /// Whether a real import would have replaced the account's password by this point.
+    /// Returns whether a real import, unlike this dry run, would have replaced the account's password by now.
     async fn would_get_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
         let Some(password) = password else {
             return Ok(false);
@@ -192,12 +194,12 @@ impl Writer<'_> {
     }
 }
 
-/// Whether a new or changed [`Part::Password`] overwrites the account's password.
+/// Returns whether a new or changed [`Part::Password`] overwrites the account's password.
 fn replaces_password(account: &Account, change: &Change<'_>, part: &Part) -> bool {
     change.knows(part) || change.was_deleted() || !account.has_keys
 }
 
-/// Whether these SCRAM-SHA-1 keys were derived from one of the passwords.
+/// Returns whether the SCRAM-SHA-1 `keys` were derived from any of `passwords`.
 async fn matches_any(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, OpsError> {
     let search = tokio::task::spawn_blocking(move || {
         passwords.iter().any(|password| {

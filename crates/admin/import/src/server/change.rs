@@ -1,4 +1,4 @@
-//! The differences between a record and its last import, and what has become of them.
+//! Diffs a record against its previous import and tracks the outcome for each part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,27 +8,28 @@ use sha2::{Digest as _, Sha256};
 
 use crate::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
 
-/// Identifies a part in its record.
+/// Identifies a part within its record.
 pub(super) type Key = (Category, String);
-/// Digests of the parts of a record.
+/// The digest of each part in a record.
 type Digests = BTreeMap<Key, u64>;
 
-/// A record that is being stored.
+/// The pending changes to one record.
 pub(super) struct Change<'a> {
     pub(super) record: &'a Record,
-    /// The parts that are new or have changed, in their order.
+    /// New or changed parts, in record order.
     pub(super) parts: Vec<&'a Part>,
-    /// The parts that the other server no longer has.
+    /// Parts that no longer exist on the source server.
     pub(super) removed: Vec<Key>,
-    /// `None` if no import has stored the record.
+    /// Digests from the previous import, or `None` if the record is new.
     before: Option<Digests>,
     after: Digests,
+    /// Parts that were not stored, and therefore keep their previous digest.
     left_out: BTreeSet<Key>,
     is_refused: bool,
     notes: Vec<Note>,
 }
 
-/// The name under which the digests of a record are stored.
+/// Returns the storage key for a record's digests.
 pub(super) fn record_name(kind: RecordKind, name: &str) -> String {
     format!("{kind:?} {name}")
 }
@@ -62,7 +63,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Keeps the parts that the record no longer has.
+    /// Cancels all removals, so that parts missing from the record are kept.
     pub(super) fn keep_removed(&mut self) {
         for key in std::mem::take(&mut self.removed) {
             self.after.insert(key.clone(), 0);
@@ -70,17 +71,17 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Whether the last import has found that the other server had deleted the record.
+    /// Returns whether the previous import found the record deleted on the source server.
     pub(super) fn was_deleted(&self) -> bool {
         self.before.as_ref().is_some_and(Digests::is_empty)
     }
 
-    /// Whether an import has stored the record.
+    /// Returns whether an earlier import stored the record.
     pub(super) fn is_known(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Whether an import has stored another version of this part.
+    /// Returns whether an earlier import stored any version of `part`.
     pub(super) fn knows(&self, part: &Part) -> bool {
         self.before
             .as_ref()
@@ -91,39 +92,39 @@ impl<'a> Change<'a> {
         self.parts.is_empty() && self.removed.is_empty()
     }
 
-    /// The keys of the removed parts of one kind.
+    /// Yields the keys of the removed parts in `category`.
     pub(super) fn removed(&self, category: Category) -> impl Iterator<Item = &str> {
         let keys = self.removed.iter().filter(move |(its, _)| *its == category);
         keys.map(|(_, key)| key.as_str())
     }
 
-    /// Notes that a part is not stored. The next import tries it again.
+    /// Reports a part as skipped. The next import will retry it.
     pub(super) fn leave_out(&mut self, part: &Part, why: Text) {
         self.add_note(&part.key(), true, why);
         self.left_out.insert(part.key());
     }
 
-    /// Whether the record has this part, and it has not been left out.
+    /// Returns whether the record contains this part and it has not been skipped.
     pub(super) fn has(&self, key: &Key) -> bool {
         self.after.contains_key(key) && !self.left_out.contains(key)
     }
 
-    /// Removes a part from those still to be stored. Returns whether it was one of them.
+    /// Removes `part` from the pending parts, and returns whether it was among them.
     pub(super) fn take(&mut self, part: &Part) -> bool {
         let count = self.parts.len();
         self.parts.retain(|other| !std::ptr::eq(*other, part));
         self.parts.len() < count
     }
 
-    /// Notes something to know about a part.
+    /// Adds an informational note about a part.
     pub(super) fn remark(&mut self, key: &Key, why: Text) {
         self.add_note(key, false, why);
     }
 
-    /// Leaves out a part if storing it was refused.
+    /// Handles the result of storing `part`. If it was rejected, skips it and returns `None`.
     ///
     /// # Errors
-    /// If the database has failed.
+    /// Propagates database failures.
     pub(super) fn check<T>(
         &mut self,
         part: &Part,
@@ -138,7 +139,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Leaves out the whole record if storing it was refused. Errors: as [`Self::check`].
+    /// Skips the whole record if storing it was rejected. Like [`Self::check`], propagates database failures.
     pub(super) fn refuse_after(&mut self, stored: Result<(), OpsError>) -> Result<(), OpsError> {
         match stored {
             Err(error) if !error.is_unavailable() => {
@@ -155,7 +156,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Adds counts and notes to an outcome. Returns the digests to store, if they have changed.
+    /// Adds the counts and notes to `outcome`. Returns the serialized digests if they need to be updated.
     pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
         let before = |key: &Key| self.before.as_ref().and_then(|before| before.get(key).copied());
@@ -165,6 +166,7 @@ impl<'a> Change<'a> {
         for (category, _) in &self.removed {
             counts.entry(*category).or_default()[2] += 1;
         }
+
         for (category, counts) in counts {
             let fates = [Fate::Taken, Fate::Unchanged, Fate::Removed].into_iter().zip(counts);
             outcome
@@ -172,6 +174,7 @@ impl<'a> Change<'a> {
                 .extend(fates.map(|(fate, count)| (category, fate, count)));
         }
         outcome.notes.append(&mut self.notes);
+
         let kept = self
             .after
             .iter()
@@ -181,7 +184,10 @@ impl<'a> Change<'a> {
             });
         let kept: Digests = kept.collect();
         let has_changed = !self.is_refused && self.before.as_ref() != Some(&kept);
-        serde_json::to_vec(&Vec::from_iter(kept)).ok().filter(|_| has_changed)
+        if !has_changed {
+            return None;
+        }
+        serde_json::to_vec(&Vec::from_iter(kept)).ok()
     }
 
     fn add_note(&mut self, (category, key): &Key, is_loss: bool, why: Text) {
@@ -194,20 +200,20 @@ impl<'a> Change<'a> {
     }
 }
 
-/// The refusal of a record that an administrator or a user has deleted here.
+/// Returns the error for a previously imported record that an administrator or user has since deleted in Hearth.
 pub(super) fn deleted_here() -> OpsError {
-    OpsError::Refused(text!("it was deleted here after an earlier import"))
+    OpsError::Refused(text!("deleted in Hearth after an earlier import"))
 }
 
 fn digest(part: &Part) -> u64 {
     let json = || serde_json::to_string(part).unwrap_or_default();
     let digest = match part {
         Part::Password { stamp, .. } => Sha256::digest(stamp),
-        // They may have secrets, which must be as hard to guess from their digests as passwords are from their keys.
+        // These parts may contain secrets, so use a slow hash that resists brute force as well as SCRAM keys do.
         Part::Property { .. } | Part::Source { .. } => {
             Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
         }
-        // Excludes the password, and matches the digests of 0.1.0: a changed digest would restore a revoked role.
+        // Excludes the password, and must match the 0.1.0 digest: a changed digest would restore a revoked role.
         Part::Administrator { localpart, .. } => {
             Sha256::digest(serde_json::json!({"Administrator": {"localpart": localpart}}).to_string())
         }

@@ -1,4 +1,4 @@
-//! Groups, their members, and the rosters that show them.
+//! Stores groups, their members and their shared roster settings.
 
 use ops::{groups::check_name, prelude::*};
 use storage::{Group, GroupConfig, ShownTo};
@@ -20,9 +20,10 @@ impl Writer<'_> {
         if self.is_rehearsal || change.is_empty() {
             return Ok(());
         }
+
         if change.record.parts.is_empty() {
             groups.delete(self.host.id, name).await?;
-            // If the group comes back, it must be shared again.
+            // Clear the sharing digests so that the settings are reapplied if the group is recreated.
             let sharing = (super::record_name(RecordKind::Sharing, name), Vec::new());
             return Ok(self.cx.storage.hosts().set_imported(self.host.id, &[sharing]).await?);
         }
@@ -42,6 +43,7 @@ impl Writer<'_> {
                 }
             };
         }
+
         let group = self.group(name).await?.number;
         for localpart in change.removed(Category::Members) {
             if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
@@ -96,7 +98,7 @@ impl Writer<'_> {
 
     pub(super) async fn group(&self, name: &str) -> Result<Group, OpsError> {
         let group = self.cx.storage.groups().get(self.host.id, name).await?;
-        group.ok_or_else(|| OpsError::Refused(text!("its group was left out, or was deleted here")))
+        group.ok_or_else(|| OpsError::Refused(text!("the group was skipped, or was deleted in Hearth")))
     }
 }
 

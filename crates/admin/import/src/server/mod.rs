@@ -1,15 +1,13 @@
-//! Import of a whole server. The module `openfire` reads its database, and sends [`records`] in batches.
+//! Stores a whole server's data, which the `openfire` module sends as batches of [`records`].
 //!
-//! A record is compared with the digests of its parts from the last import, and only the differences are applied. The new
-//! digests are stored last. So an import can be interrupted at any moment: the next one applies the same differences again.
+//! Each record is compared with the part digests from the previous import, and only the differences are applied. New
+//! digests are always written after the data they describe, so an import can be interrupted at any point: the next run
+//! reapplies the same differences.
 //!
-//! | topic | file |
-//! |---|---|
-//! | the operation; archived messages | here |
-//! | the differences of a record, and what has become of them | `change` |
-//! | the kinds of records | `accounts`, `nodes`, `groups`, `rooms`, `settings` |
-//! | who becomes an owner | `administrators` |
-//! | an import that the console has started | `running` |
+//! - `change` diffs a record and tracks the outcome for each part.
+//! - `accounts`, `nodes`, `groups`, `rooms` and `settings` store the individual record kinds.
+//! - `administrators` decides which accounts become owners.
+//! - `running` manages imports started from the admin console.
 
 mod accounts;
 mod administrators;
@@ -35,29 +33,29 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ImportRecords>();
 }
 
-/// Store a part of the data of another server.
+/// Store one batch of data from a server that is being migrated.
 ///
-/// Only for the command line on the server: `hearth import` sends it.
+/// Available only from the local command line, where `hearth import` uses it.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 pub struct ImportRecords {
-    /// The records, in a form that changes with each version.
+    /// The records, in a version-specific encoding.
     pub data: String,
-    /// The other server, for the audit log. Only the first request of an import has it.
+    /// Description of the source server, for the audit log. Set only in an import's first request.
     pub source: Option<String>,
 }
 
 /// Result of storing records.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ImportedRecords {
-    /// Counts and notes, in a form that changes with each version.
+    /// Counts and notes, in a version-specific encoding.
     pub data: String,
 }
 
 impl ImportRecords {
-    /// The request for a batch.
+    /// Encodes `batch` as a request.
     #[must_use]
     pub fn of(batch: &Batch) -> Self {
-        let source = batch.source.as_ref().filter(|_| !batch.is_rehearsal);
+        let source = if batch.is_rehearsal { None } else { batch.source.as_ref() };
         Self {
             data: records::encode(batch),
             source: source.map(|source| format!("{} from {source}", batch.host)),
@@ -69,7 +67,7 @@ impl ImportedRecords {
     /// Decodes the result.
     ///
     /// # Errors
-    /// If it is from another version.
+    /// Fails if a different Hearth version produced it.
     pub fn outcome(&self) -> Result<Outcome, Text> {
         records::decode(&self.data).ok_or_else(other_version)
     }
@@ -108,13 +106,13 @@ impl Operation for ImportRecords {
 }
 
 fn other_version() -> Text {
-    text!("the running server is a different version: use the hearth program of that version")
+    text!("the running server is a different version: use the matching hearth binary")
 }
 
 /// Stores one batch.
 struct Writer<'a> {
     cx: Call<'a>,
-    /// In a rehearsal, it may not exist. It then has the number 0, so nothing is found in it.
+    /// The destination host. If it does not exist in a dry run, this is a placeholder whose ID of 0 matches no rows.
     host: Host,
     is_rehearsal: bool,
     is_incomplete: bool,
@@ -155,11 +153,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Stores records of one kind.
+    /// Stores a non-empty run of records that all have the same kind.
     async fn store(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
         let cx = self.cx;
         let hosts = cx.storage.hosts();
-        let names: Vec<_> = records.iter().map(|it| record_name(it.kind, &it.name)).collect();
+        let names: Vec<_> = records.iter().map(|record| record_name(record.kind, &record.name)).collect();
         let mut before = hosts
             .imported(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
             .await?;
@@ -171,6 +169,7 @@ impl<'a> Writer<'a> {
         if self.is_incomplete {
             changes.iter_mut().for_each(Change::keep_removed);
         }
+
         if records[0].kind == RecordKind::Account {
             Box::pin(self.store_accounts(&mut changes)).await?;
         }
@@ -188,6 +187,7 @@ impl<'a> Writer<'a> {
             };
             change.refuse_after(stored)?;
         }
+
         let digests = names.into_iter().zip(changes);
         let digests = digests.filter_map(|(name, change)| Some((name, change.finish(&mut self.outcome)?)));
         let digests: Vec<_> = digests.collect();
@@ -204,7 +204,7 @@ impl<'a> Writer<'a> {
     async fn store_messages(&mut self, messages: Vec<Message>) -> Result<(), OpsError> {
         let (mut rows, counts) = (
             Vec::new(),
-            messages.iter().map(|it| it.copies.len()).collect::<Vec<_>>(),
+            messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>(),
         );
         for message in messages {
             let stanza = bytes::Bytes::from(message.stanza);
@@ -227,6 +227,7 @@ impl<'a> Writer<'a> {
                 });
             }
         }
+
         let mut is_new = self.cx.storage.log().add_backdated(rows).await?.into_iter();
         let any_new = |count| is_new.by_ref().take(count).fold(false, |any, is_new| any | is_new);
         self.outcome.new_messages = counts.into_iter().map(any_new).collect();
@@ -234,7 +235,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Adds a host. It replaces `localhost` on a server that has no accounts yet, so that it becomes the default host.
+/// Adds a host. On a server with no accounts yet, the new host replaces `localhost` and so becomes the default.
 async fn add_host(cx: Call<'_>, domain: &str) -> Result<Host, OpsError> {
     let before = cx.storage.hosts().list().await?;
     cx.call(AddHost {

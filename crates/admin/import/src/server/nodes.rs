@@ -1,4 +1,4 @@
-//! Nodes of accounts (PEP), and of the host's publish-subscribe service.
+//! Stores PEP nodes and the nodes of the host's PubSub service.
 
 use ops::prelude::*;
 use protocol::{
@@ -25,7 +25,7 @@ impl Writer<'_> {
             .is_empty()
         {
             return Err(OpsError::Refused(text!(
-                "the publish-subscribe service is off, because the property pubsub.service is empty"
+                "the PubSub service is disabled because the property pubsub.service is empty"
             )));
         }
         let owner = NodeOwner {
@@ -38,7 +38,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Applies all changes of an owner's nodes in one transaction. Bookmarks of rooms are items, too (XEP-0402).
+    /// Applies all changes to an owner's PubSub nodes in one transaction. This includes room bookmarks, which are PEP
+    /// items (XEP-0402).
     pub(super) async fn store_nodes(&self, owner: &NodeOwner, change: &mut Change<'_>) -> Result<(), OpsError> {
         use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
         let is_of_node = |it: Category| matches!(it, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
@@ -52,11 +53,12 @@ impl Writer<'_> {
             .parts
             .iter()
             .copied()
-            .filter(|it| is_of_node(it.key().0))
+            .filter(|part| is_of_node(part.key().0))
             .collect();
         if removed.is_empty() && parts.is_empty() {
             return Ok(());
         }
+
         let mut nodes = self.cx.storage.pubsub().change(owner).await?;
         for (category, key) in &removed {
             remove(&mut nodes, *category, key).await?;

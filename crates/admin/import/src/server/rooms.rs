@@ -1,4 +1,5 @@
-//! Chat rooms. They are written to the database, also while no server runs. A running room then reads itself again.
+//! Stores rooms. They are written directly to the database, so the server need not be running. A room that is active is
+//! reloaded afterwards.
 
 use ops::{prelude::*, rooms::domains_of};
 use protocol::Jid;
@@ -22,7 +23,7 @@ impl Writer<'_> {
         let is_destroyed = found.as_ref().is_none_or(|room| room.destroyed.is_some());
         if change.record.parts.is_empty() {
             if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
-                let why = text!("removed on the old server: destroy the room here if you no longer need it");
+                let why = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
                 change.remark(&(Category::Rooms, String::new()), why);
             }
             return Ok(());
@@ -30,8 +31,9 @@ impl Writer<'_> {
         if is_destroyed && change.is_known() {
             return Err(deleted_here());
         }
-        let mut number = found.filter(|_| !is_destroyed).map(|room| room.number);
-        if let Some(number) = number.filter(|_| !change.is_known()) {
+
+        let mut number = if is_destroyed { None } else { found.map(|room| room.number) };
+        if let Some(number) = number && !change.is_known() {
             self.require_known_owners(number, change).await?;
         }
         if !self.is_rehearsal && !change.is_empty() {
@@ -45,7 +47,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Refuses a room whose address somebody else has taken here. That person would get its history.
+    /// Rejects the record if a different user owns a room with the same JID in Hearth, because that user would gain
+    /// access to the imported history.
     async fn require_known_owners(&self, room: RoomNumber, change: &Change<'_>) -> Result<(), OpsError> {
         let is_owner_there = |owner: &str| {
             let mut parts = change.parts.iter();
@@ -56,7 +59,7 @@ impl Writer<'_> {
         match owners.all(|owner| is_owner_there(&owner.jid)) {
             true => Ok(()),
             false => Err(OpsError::Refused(text!(
-                "somebody else has a room at this address here: destroy that room, and import again"
+                "another user owns a room with this JID in Hearth: destroy that room and import again"
             ))),
         }
     }
@@ -75,7 +78,7 @@ impl Writer<'_> {
             };
             match found {
                 Some(room) => rooms.configure(room, &config).await?,
-                // Without a creator, it counts for nobody's quota.
+                // An empty creator keeps the room from counting against any user's quota.
                 None => {
                     room = rooms
                         .create(self.room_service(subdomain)?, localpart, "", &config)
@@ -83,7 +86,8 @@ impl Writer<'_> {
                 }
             }
         }
-        let room = room.ok_or_else(|| OpsError::Refused(text!("the name is reserved or taken here")))?;
+        let room = room.ok_or_else(|| OpsError::Refused(text!("the name is reserved or already taken in Hearth")))?;
+
         for group in change.removed(Category::RoomGroups) {
             if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
                 rooms.set_group(room, group.number, None).await?;
@@ -112,20 +116,20 @@ impl Writer<'_> {
         Ok(room)
     }
 
-    /// Has a room read itself from the database again. `name` is that of its record.
+    /// Asks a room to reload its state from the database. `name` is the room's record name.
     pub(super) async fn reload_room(&self, name: &str) {
         if let Ok(room) = format!("{name}.{}", self.host.domain).parse::<Jid>()
             && let Err(error) = self.cx.rooms.reload(&room).await
         {
-            tracing::debug!(%room, %error, "an imported room was not reloaded; it is read when it is used");
+            tracing::debug!(%room, %error, "failed to reload imported room; it will be loaded on first use");
         }
     }
 
-    /// Finds the service for chat rooms with this subdomain.
+    /// Finds the MUC service on `subdomain`.
     pub(super) fn room_service(&self, subdomain: &str) -> Result<RoomService, OpsError> {
         let domain = format!("{subdomain}.{}", self.host.domain);
         let found = domains_of(self.cx, &self.host).find(|(known, _)| *known == domain);
-        let missing = || OpsError::Refused(text!("its service was left out, or was removed here"));
+        let missing = || OpsError::Refused(text!("the room service was skipped, or was removed in Hearth"));
         found.map(|(_, service)| service).ok_or_else(missing)
     }
 }

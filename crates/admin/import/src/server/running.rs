@@ -1,4 +1,5 @@
-//! An import that the console has started. It runs in the server, which needs access to Openfire's files for that.
+//! Background imports started from the admin console. These run inside the server process, which therefore needs access
+//! to Openfire's files.
 
 use ops::{Subsystem, prelude::*};
 use parking_lot::Mutex;
@@ -11,28 +12,28 @@ use crate::{
 
 pub use crate::openfire::{Options as OpenfireOptions, Progress, Report};
 
-/// The last import on this server. Clones share it.
+/// Shared handle to the most recent import on this node.
 #[derive(Clone, Default)]
 pub struct RunningImport(Arc<Mutex<Option<ImportState>>>);
 
 /// State of an import.
 #[derive(Clone)]
 pub struct ImportState {
-    /// The request.
+    /// The request that started the import.
     pub request: StartImport,
-    /// Its present step.
+    /// Current step, updated while the import runs.
     pub progress: Progress,
-    /// `None` while it runs.
+    /// Final report or error, or `None` while the import is running.
     pub result: Option<Result<Arc<Report>, Text>>,
     task: tokio::task::AbortHandle,
 }
 
-/// Begin to take over the data of an Openfire server.
+/// Start importing an Openfire server's data.
 #[derive(Clone)]
 pub struct StartImport {
-    /// The place of the data.
+    /// Data location and import options.
     pub options: OpenfireOptions,
-    /// Whether nothing may be changed.
+    /// Whether this is a dry run, which must not change anything.
     pub is_rehearsal: bool,
 }
 
@@ -51,9 +52,10 @@ impl Operation for StartImport {
         let mut state = cx.subsystem::<RunningImport>().0.lock();
         if state.as_ref().is_some_and(|state| state.result.is_none()) {
             return Err(OpsError::Refused(text!(
-                "an import is running: wait for it, or stop it"
+                "an import is already running: wait for it to finish, or stop it"
             )));
         }
+
         let (progress, request) = (Progress::default(), self.clone());
         let (mut server, shown) = (Server(Services::clone(&cx), cx.actor.clone()), progress.clone());
         let task = tokio::spawn(async move {
@@ -75,7 +77,7 @@ impl Operation for StartImport {
     }
 }
 
-/// Show the last import on this server.
+/// Show the most recent import on this node.
 #[derive(Debug)]
 pub struct ShowImport;
 
@@ -90,7 +92,7 @@ impl Operation for ShowImport {
     }
 }
 
-/// Stop the import on this server. What it has stored stays.
+/// Stop the import on this node. Data that was already imported is kept.
 #[derive(Debug)]
 pub struct StopImport;
 
@@ -122,6 +124,7 @@ impl RunningImport {
     }
 }
 
+/// Stores batches in-process, on behalf of the administrator who started the import.
 struct Server(Services, Actor);
 
 impl crate::openfire::Target for Server {

@@ -1,4 +1,5 @@
-//! Settings, sources of accounts and roles. Most are set by their own operations, so the audit log has each of them.
+//! Stores properties, authentication backends and roles. Most changes go through the regular operations, so each
+//! appears in the audit log.
 
 use base::settings::Value;
 use ops::{
@@ -14,7 +15,7 @@ use storage::OwnArchiveLimits;
 use super::{Writer, change::Change};
 use crate::records::{Category, Part};
 
-/// Imported properties that restrict access, and whose defaults do not.
+/// Imported properties that restrict access and have permissive defaults.
 const RESTRICTIONS: [&str; 7] = [
     "c2s.allowed",
     "connections.blocked",
@@ -26,10 +27,10 @@ const RESTRICTIONS: [&str; 7] = [
 ];
 
 impl Writer<'_> {
-    /// Stores the access restrictions, before anything that they protect.
+    /// Stores the access restrictions. Must run before the data they protect is stored.
     ///
     /// # Errors
-    /// If one cannot be stored and its property still has the permissive default. This stops the import.
+    /// Aborts the import if a restriction cannot be stored and its property still has the permissive default.
     pub(super) async fn store_restrictions(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
         for part in change.parts.clone() {
             let name = match part {
@@ -56,7 +57,7 @@ impl Writer<'_> {
 
     pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
         let mut parts = change.parts.clone();
-        // Secrets follow the addresses that they are sent to.
+        // Store each secret after the properties that determine where it is sent.
         parts.sort_by_key(|part| !self.destination_of(part).is_empty());
         for part in parts {
             let stored = match Box::pin(self.require_imported_destination(part, change)).await {
@@ -66,9 +67,10 @@ impl Writer<'_> {
             change.check(part, stored)?;
         }
         Box::pin(self.store_administrators(change)).await?;
+
         for key in std::mem::take(&mut change.removed) {
             let why = if key.0 != Category::Administrators {
-                text!("removed on the old server, but kept here")
+                text!("removed on the old server, but kept in Hearth")
             } else if let Err(error) = self.revoke(&key.1).await {
                 error.text()
             } else {
@@ -83,7 +85,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The properties that decide which server receives this part. Empty unless it is a secret.
+    /// Returns the properties that determine which server a secret is sent to, or an empty list if `part` is not a
+    /// secret.
     fn destination_of(&self, part: &Part) -> &'static [&'static str] {
         match part {
             Part::Property { name, .. } => self.cx.properties.definition(name).map_or(&[], |it| it.sent_to),
@@ -91,7 +94,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Refuses a secret if Hearth would send it to a different server than the imported settings name.
+    /// Rejects a secret if Hearth would send it to a server other than the one in the imported settings.
     async fn require_imported_destination(&self, part: &Part, change: &Change<'_>) -> Result<(), OpsError> {
         let destination = self.destination_of(part);
         for other in &change.record.parts {
@@ -104,7 +107,7 @@ impl Writer<'_> {
                 };
                 if !is_imported {
                     return Err(OpsError::Refused(text!(
-                        "{secret} would be sent to another address: unset it first, or enter it again along with {name}"
+                        "{secret} would be sent to a different server: unset it first, or enter it again along with {name}"
                     )));
                 }
             }
@@ -112,7 +115,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// `is_update`: an earlier import has stored the part.
+    /// Stores one setting. `is_update` is true if an earlier import stored the part.
     async fn store_setting(&self, part: &Part, is_update: bool) -> Result<(), OpsError> {
         let (cx, host) = (self.cx, self.host.domain.clone());
         match part.clone() {
@@ -121,7 +124,7 @@ impl Writer<'_> {
             }
             Part::Source { name, settings } => {
                 if !is_update && ops::sources::exists(cx, &host, &name).await? {
-                    return Err(OpsError::Refused(text!("already set here")));
+                    return Err(OpsError::Refused(text!("already set in Hearth")));
                 }
                 let body = SourceChange {
                     kind: None,
@@ -184,7 +187,7 @@ impl Writer<'_> {
             }
             None if before.value.to_string() == value => return Ok(()),
             None if is_update || before.source == PropertySource::Default => value.to_owned(),
-            None => return Err(OpsError::Refused(text!("already set here"))),
+            None => return Err(OpsError::Refused(text!("already set in Hearth"))),
         };
         match self.is_rehearsal {
             true => properties.refusal(name, &value).map_or(Ok(()), Err),
@@ -192,7 +195,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Without limits of its own, the host would lose its old messages within an hour.
+    /// Sets the host's archive retention and enables the compliance archive if requested. Without host-specific limits,
+    /// old imported messages would be pruned within an hour.
     async fn set_archives(&self, keep_days: u32, is_compliance: bool, is_update: bool) -> Result<(), OpsError> {
         let archives = self.cx.storage.archives();
         if is_update || archives.host_limits(self.host.id).await? == OwnArchiveLimits::default() {

@@ -1,7 +1,7 @@
-//! Message archive of an account in a document (§4.11). An archive may be larger than the memory. So it is exported in
-//! parts, and can be imported in several documents.
+//! Message archive import and export (XEP-0227 §4.11).
 //!
-//! An exported archive has the messages that the user has sent or received. Those that still wait are offline messages.
+//! An archive may not fit in memory, so it is exported in chunks and can be imported as several documents. An export
+//! contains the messages that the user has sent or received; undelivered ones are exported as offline messages instead.
 
 use futures_util::{Stream, stream};
 use jiff::Timestamp;
@@ -21,25 +21,25 @@ use super::{
     read::{shown, stored},
 };
 
-/// Messages read from the database at a time.
+/// Number of messages fetched per query.
 const ROWS_AT_ONCE: u32 = 64;
-/// Number of IDs that messages of one microsecond can have.
+/// Number of distinct message IDs that share one timestamp.
 const IDS_PER_MICROSECOND: i64 = 4096;
 
-/// A message of an imported archive.
+/// A message parsed from an imported archive.
 #[derive(Debug)]
 pub struct ArchivedMessage {
-    /// Time at which the server got it.
+    /// When the source server received the message.
     at: Timestamp,
-    /// The ID that it had on a server like this one.
+    /// The original ID, if the document was exported by Hearth.
     id: Option<LogId>,
-    /// Address of the other party.
+    /// The other party's JID.
     peer: Jid,
     direction: LogDirection,
     stanza: Vec<u8>,
 }
 
-/// The exported messages of an archive, oldest first.
+/// Streams an account's archived messages as XML, oldest first.
 pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = Result<String, StorageError>> + Send {
     stream::try_unfold((storage, None), move |(storage, after)| async move {
         let filter = ArchiveFilter {
@@ -62,17 +62,17 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
     })
 }
 
-/// A message as the result of a query.
+/// Serializes a message as a MAM `<result/>`.
 fn result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
     let result = mam::result(None, &row.id.to_string(), clock.time_of(row.id), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
 }
 
-/// Reads a document that has only an `archive` element.
+/// Parses a standalone `archive` element.
 ///
 /// # Errors
-/// If it is not such an element.
+/// Fails if `xml` is not such an element.
 pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
     match tree::parse_within(xml.as_bytes(), "", limits()) {
         Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, left_out)),
@@ -80,7 +80,7 @@ pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Resul
     }
 }
 
-/// Reads the messages of an archive. What is not valid is left out and noted.
+/// Parses an archive's messages, skipping and reporting invalid ones.
 pub(super) fn read(archive: &Element, account: &Jid, left_out: &mut Omissions) -> Vec<ArchivedMessage> {
     let mut messages = Vec::new();
     for (index, result) in archive.elements().enumerate() {
@@ -88,7 +88,7 @@ pub(super) fn read(archive: &Element, account: &Jid, left_out: &mut Omissions) -
             messages.push(message);
         } else {
             let id = result.get("id").map_or_else(|| (index + 1).to_string(), shown);
-            left_out.add(text!("the archived message {id}, which is not valid"));
+            left_out.add(text!("the invalid archived message {id}"));
         }
     }
     messages
@@ -122,11 +122,12 @@ impl ArchivedMessage {
         })
     }
 
-    /// The message as a row of the archive. `last`: the ID of the message before it. `now`: no message is newer.
+    /// Converts the message to an archive row. `last` is the previous message's ID, and future timestamps are clamped
+    /// to `now`.
     fn into_row(self, owner: AccountId, last: Option<LogId>, now: Timestamp) -> StoredMessage {
         let new_id = || id_at(self.at.min(now), owner);
         let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
-        // Some servers write times without fractions of a second.
+        // Some servers write whole-second timestamps, so consecutive messages can collide.
         let id = match last {
             Some(last) if last >= id && last.timestamp() == id.timestamp() => next(last),
             _ => id,
@@ -138,8 +139,8 @@ impl ArchivedMessage {
     }
 }
 
-/// ID for a message of this time. Both parties of a message may be here. Their rows have the same time, but should not
-/// have the same ID.
+/// Derives a message ID from a timestamp. The ID is offset by `owner` because both parties may be local, in which case
+/// their rows share a timestamp but should not share an ID.
 #[must_use]
 pub fn id_at(at: Timestamp, owner: AccountId) -> LogId {
     LogId::from_raw(LogId::first_at(at).raw() + owner.get() % IDS_PER_MICROSECOND)
@@ -149,10 +150,10 @@ fn next(id: LogId) -> LogId {
     LogId::from_raw(id.raw() + 1)
 }
 
-/// Adds messages to the archive of an account. Those that an interrupted import has stored are not stored twice.
+/// Adds messages to an account's archive. Messages that an interrupted import already stored are not duplicated.
 ///
 /// # Errors
-/// If the database fails.
+/// Fails on a database error.
 #[crate::boxed]
 pub async fn store_archive(
     storage: &Storage,

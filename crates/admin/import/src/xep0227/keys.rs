@@ -1,4 +1,4 @@
-//! Passwords and SCRAM keys (§4.2, §4.3) in an imported document, also in the forms that ejabberd writes.
+//! Parses passwords and SCRAM keys (XEP-0227 §4.2, §4.3), including ejabberd's nonstandard encodings.
 
 use std::fmt;
 
@@ -10,26 +10,26 @@ use storage::{Credentials, ScramKeys};
 
 use super::{AccountData, SCRAM};
 
-/// SCRAM keys of a password (RFC 5802 §3); bytes in base64.
+/// SCRAM keys (RFC 5802 §3) in their base64 text form.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Keys {
-    /// The salt.
+    /// Base64-encoded salt.
     pub salt: String,
-    /// The iteration count.
+    /// PBKDF2 iteration count.
     pub iterations: u32,
-    /// `StoredKey`.
+    /// Base64-encoded `StoredKey`.
     pub stored_key: String,
-    /// `ServerKey`.
+    /// Base64-encoded `ServerKey`.
     pub server_key: String,
 }
 
-/// Upper limit for salts and valid range of iteration counts. Values outside are mistakes.
+/// Sanity limits for the salt length and the iteration count.
 const SALT_MAX: usize = 1024;
 const ITERATIONS: std::ops::RangeInclusive<u32> = 1..=10_000_000;
 
 impl Keys {
-    /// The text form of these keys.
+    /// Encodes stored keys as base64.
     #[must_use]
     pub fn of(keys: &ScramKeys) -> Self {
         Self {
@@ -40,12 +40,12 @@ impl Keys {
         }
     }
 
-    /// Decodes keys that have this length in bytes.
+    /// Decodes the keys, each of which must be `length` bytes long.
     ///
     /// # Errors
-    /// If they are not valid.
+    /// Fails on invalid base64, a wrong key length, or an out-of-range salt length or iteration count.
     pub fn read(&self, length: usize) -> Result<ScramKeys, Text> {
-        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| text!("a key or salt is not base64"));
+        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| text!("a key or salt is not valid base64"));
         let (salt, stored_key, server_key) = (bytes(&self.salt)?, bytes(&self.stored_key)?, bytes(&self.server_key)?);
         if stored_key.len() != length || server_key.len() != length {
             return Err(text!("a key has the wrong length for its mechanism"));
@@ -70,14 +70,15 @@ impl fmt::Debug for Keys {
     }
 }
 
-/// Mechanisms whose keys can be used, with the length of a key in bytes.
+/// Name and key length in bytes for each supported mechanism.
 const SHA1: (&str, usize) = ("SCRAM-SHA-1", 20);
 const SHA256: (&str, usize) = ("SCRAM-SHA-256", 32);
 
-/// Reads how the user logs in. Without a password and keys, only a source of accounts can know the user.
+/// Parses a user's credentials. A user with neither a password nor keys can log in only through an authentication
+/// backend.
 ///
 /// # Errors
-/// If there are keys, but none that can be used.
+/// Fails if keys are present but none are usable.
 pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
     let mut data = AccountData::default();
     let mut keys: Vec<(&str, Result<Keys, Text>)> = user
@@ -85,7 +86,7 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
         .filter(|part| part.is("scram-credentials", SCRAM))
         .map(|part| (part.get("mechanism").unwrap_or_default(), parse(part)))
         .collect();
-    // Tigase writes the password into an element of its own.
+    // Tigase stores the password in a separate element.
     let plain = user.elements().find(|part| part.name == "plain-credentials");
     let plain = plain.map(|part| part.elements().next().unwrap_or(part).own_text());
     let password = user.get("password").filter(|it| !it.is_empty()).or(plain.as_deref());
@@ -95,6 +96,7 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
             None => data.password = Some(password.to_owned()),
         }
     }
+
     let mut problem = None;
     for (mechanism, keys) in keys {
         match keys.and_then(|keys| credentials(mechanism, keys)) {
@@ -127,8 +129,9 @@ fn parse(part: &Element) -> Result<Keys, Text> {
     })
 }
 
-/// Reads the keys that older versions of ejabberd write instead of a password: `scram:`, then the name of the hash
-/// function unless it is SHA-1, stored key, server key, salt and iterations. `None` if this is a password.
+/// Parses the keys that older ejabberd versions write in place of a password. Returns `None` for an ordinary password.
+///
+/// The format is `scram:[hash,]stored_key,server_key,salt,iterations`, where the hash defaults to SHA-1.
 fn in_password(password: &str) -> Option<(&'static str, Keys)> {
     let parts: Vec<&str> = password.strip_prefix("scram:")?.split(',').collect();
     let (mechanism, keys) = match parts.as_slice() {
@@ -148,20 +151,20 @@ fn in_password(password: &str) -> Option<(&'static str, Keys)> {
     Some((mechanism, keys))
 }
 
-/// Checks keys and decodes them.
+/// Validates and decodes the keys for `mechanism`.
 fn credentials(mechanism: &str, keys: Keys) -> Result<Credentials, Text> {
     let (sha1, sha256) = match mechanism {
         "SCRAM-SHA-1" => (Some(with_one_base64(keys, SHA1.1).read(SHA1.1)?), None),
         "SCRAM-SHA-256" => (None, Some(with_one_base64(keys, SHA256.1).read(SHA256.1)?)),
         _ => {
             let mechanism: String = mechanism.chars().take(40).collect();
-            return Err(text!("only keys for {mechanism}, which this server does not support"));
+            return Err(text!("the only keys are for {mechanism}, which this server does not support"));
         }
     };
     Ok(Credentials { sha1, sha256 })
 }
 
-/// Removes the second layer of base64 that ejabberd adds. The length of the keys tells whether there is one.
+/// Undoes ejabberd's double base64 encoding, which is detected by the decoded key length.
 fn with_one_base64(keys: Keys, key_bytes: usize) -> Keys {
     let inner = |text: &str| String::from_utf8(STANDARD.decode(text).ok()?).ok();
     let is_key = |text: &String| STANDARD.decode(text).is_ok_and(|key| key.len() == key_bytes);
@@ -185,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// Keys of each length, and a salt.
+    /// Key material, truncated to the length that each mechanism needs.
     const KEY: [u8; 32] = *b"0123456789abcdef0123456789ABCDEF";
     const SALT: &[u8] = b"salt";
 
@@ -206,7 +209,7 @@ mod tests {
         format!("{prefix}{key},{key},{salt},4096")
     }
 
-    /// Password, and lengths of the two keys.
+    /// The password, the SHA-1 key length and the SHA-256 key length.
     type Found<'a> = (Option<&'a str>, Option<usize>, Option<usize>);
 
     fn check(password: Option<&str>, inside: &str, expected: Result<Found<'_>, &str>) {

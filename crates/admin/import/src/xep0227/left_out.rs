@@ -1,20 +1,20 @@
-//! Notes about data that an import leaves out.
+//! Notes on data that an import skips.
 
 use i18n::{Text, text};
 
-/// Maximum number of notes for one account. A file can have any number of errors.
+/// Maximum number of notes per account, since a file can contain arbitrarily many errors.
 const LISTED_MAX: usize = 100;
 
-/// Notes about the data of one account that is not imported: what it is, and why.
+/// A bounded list that describes which of an account's data was skipped, and why.
 #[derive(Debug, Default)]
 pub struct Omissions {
     listed: Vec<Text>,
-    /// Number of further ones.
+    /// Number of notes beyond the limit.
     more: usize,
 }
 
 impl Omissions {
-    /// Adds a note.
+    /// Adds a note, or only counts it if the list is full.
     pub fn add(&mut self, what: Text) {
         if self.listed.len() < LISTED_MAX {
             self.listed.push(what);
@@ -23,7 +23,7 @@ impl Omissions {
         }
     }
 
-    /// The notes. If there were too many, the last one has the number of the others.
+    /// Returns the notes, followed by a count of any that exceeded the limit.
     #[must_use]
     pub fn into_texts(self) -> Vec<Text> {
         let Self { mut listed, more } = self;

@@ -1,5 +1,7 @@
-//! XML as other servers write it. The parser of this server is made for streams, which must be UTF-8 and have no comments
-//! (RFC 6120 §11). Files may have both. They also have characters that XML forbids.
+//! Normalizes XML files from other implementations so that Hearth's stream parser accepts them.
+//!
+//! XMPP streams must be UTF-8 and contain no comments (RFC 6120 §11). Exported files may break both rules, and may also
+//! contain characters that XML forbids.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -7,30 +9,31 @@ use encoding_rs::Encoding;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use protocol::{Element, StreamError, stream::tree};
 
-/// Beginning and end of what is dropped: comments and processing instructions. The last one, a CDATA section, stays.
+/// Delimiters for comments and processing instructions, which are dropped, and for CDATA sections, which are kept.
 const SECTIONS: [(&str, &str); 3] = [("<!--", "-->"), ("<?", "?>"), ("<![CDATA[", "]]>")];
 const CDATA: usize = 2;
 
-/// Reads XML as UTF-8, without comments and processing instructions. Forbidden characters become U+FFFD.
+/// A reader that transcodes XML to UTF-8, strips comments and processing instructions, and replaces forbidden
+/// characters with U+FFFD.
 pub struct LenientXml<'a> {
     source: Box<dyn BufRead + 'a>,
-    /// The cleaned text up to the last `>` that was read, and the number of its bytes that were consumed.
+    /// Cleaned text up to the most recent `>`, and how many of its bytes have been consumed.
     piece: (String, usize),
-    /// Index of the section that is open.
+    /// Index into `SECTIONS` of the currently open section.
     section: Option<usize>,
     line: u64,
     replaced_in: Option<u64>,
 }
 
 impl<'a> LenientXml<'a> {
-    /// Begins a document. Its byte order mark or its declaration names the encoding.
+    /// Wraps `source`, detecting its encoding from the byte order mark or the XML declaration.
     pub fn new(mut source: impl BufRead + 'a) -> Self {
-        // An error comes again with the first read.
+        // Any I/O error will recur on the first read.
         let start = String::from_utf8_lossy(source.fill_buf().unwrap_or_default());
         let declaration = start.strip_prefix("<?xml").and_then(|rest| rest.split("?>").next());
         let label = declaration.and_then(|it| it.split_once("encoding")?.1.split(['"', '\'']).nth(1));
         let encoding = label.and_then(|label| Encoding::for_label(label.as_bytes()));
-        // A declaration that is readable as ASCII is not in UTF-16, whatever it says.
+        // A declaration that is readable as ASCII cannot be UTF-16, whatever it claims.
         let encoding = encoding.map(Encoding::output_encoding);
         Self::of_utf_8(BufReader::new(
             DecodeReaderBytesBuilder::new()
@@ -40,7 +43,7 @@ impl<'a> LenientXml<'a> {
         ))
     }
 
-    /// Begins a document in UTF-8, whatever its declaration says.
+    /// Wraps a source that is known to be UTF-8, ignoring its declaration.
     pub(crate) fn of_utf_8(source: impl BufRead + 'a) -> Self {
         Self {
             source: Box::new(source),
@@ -51,18 +54,18 @@ impl<'a> LenientXml<'a> {
         }
     }
 
-    /// Number of the line that is being read, from 1.
+    /// Returns the current line number, starting at 1.
     #[must_use]
     pub fn line(&self) -> u64 {
         self.line
     }
 
-    /// The first line since the last call in which a character was replaced.
+    /// Returns the first line on which a character was replaced since the previous call.
     pub fn take_replacement(&mut self) -> Option<u64> {
         self.replaced_in.take()
     }
 
-    /// Cleans a text that has no `>` but its last character.
+    /// Cleans one chunk of input, which may contain `>` only as its last character.
     fn clean(&mut self, text: &str) {
         let mut inside = text;
         if self.section.is_none() {
@@ -88,7 +91,7 @@ impl<'a> LenientXml<'a> {
             let (replacement, after) = match reference(&text[at..]) {
                 None if first == '&' => (Some('&'), rest),
                 Some((code, _)) if char::from_u32(code).is_some_and(is_allowed) => (Some('&'), rest),
-                // Java writes the halves of an emoji as two references.
+                // Java writes characters outside the BMP, such as emoji, as a pair of surrogate references.
                 Some((high, after)) => with_low_surrogate(high, after).unwrap_or((None, after)),
                 None => (None, rest),
             };
@@ -107,7 +110,7 @@ impl BufRead for LenientXml<'_> {
         let mut bytes = Vec::new();
         while self.piece.1 == self.piece.0.len() {
             bytes.clear();
-            // A longer text exceeds the limits of the parser anyway.
+            // Anything longer would exceed the parser's limits anyway.
             let mut limited = (&mut self.source).take(2 * crate::xep0227::PORTABLE_MAX_BYTES as u64);
             if limited.read_until(b'>', &mut bytes)? == 0 {
                 break;
@@ -136,10 +139,10 @@ impl Read for LenientXml<'_> {
     }
 }
 
-/// Parses one element that another server has stored. Also returns whether characters were replaced.
+/// Parses one element stored by another implementation. Also returns whether any characters were replaced.
 ///
 /// # Errors
-/// If it is not well-formed, or too large.
+/// Fails if the XML is malformed or too large.
 pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), StreamError> {
     let parse = |xml: &str| tree::parse_within(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
     parse(xml).map(|element| (element, false)).or_else(|error| {
@@ -149,12 +152,12 @@ pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), St
     })
 }
 
-/// XML 1.0 §2.2.
+/// Returns whether XML allows this character (XML 1.0 §2.2).
 fn is_allowed(character: char) -> bool {
     matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
-/// Splits the reference to a character off the beginning of a text.
+/// Parses a leading numeric character reference, returning its code point and the remaining text.
 fn reference(text: &str) -> Option<(u32, &str)> {
     let number = text.strip_prefix("&#")?;
     let end = number.bytes().take(12).position(|byte| byte == b';')?;

@@ -1,17 +1,18 @@
-//! XEP-0227: Portable Import/Export Format, version 1.1. Exports all data of an account as one document that other
-//! servers can read, and reads such documents.
+//! XEP-0227: Portable Import/Export Format, version 1.1.
 //!
-//! | data | in the document | also imported |
+//! Exports all of an account's data as one document that other XMPP servers can read, and parses such documents.
+//!
+//! | Data | Exported as | Also accepted on import |
 //! |---|---|---|
-//! | keys | `scram-credentials`; never a password | passwords, and ejabberd's older forms: `keys` |
-//! | roster | `query` of `jabber:iq:roster`; open subscription requests as `presence` | |
-//! | vCard, private XML | unchanged | the same data, if it is only in PEP: `pep` |
-//! | PEP nodes (XEP-0163) | `pubsub`: settings and items of each node: `nodes` | |
-//! | block list | `blocklist` of XEP-0191 | privacy lists that block addresses |
-//! | offline messages | `offline-messages`, each with its time of arrival | |
-//! | message archive | `archive`: `archive` | |
+//! | credentials | `scram-credentials`, never a password | passwords and legacy ejabberd formats (see `keys`) |
+//! | roster | `jabber:iq:roster` query, plus a `presence` per pending subscription request | |
+//! | vCard, private XML | the stored XML | the PEP equivalents, as a fallback (see `pep`) |
+//! | PEP nodes (XEP-0163) | `pubsub`, with each node's configuration and items (see `nodes`) | |
+//! | blocklist | XEP-0191 `blocklist` | privacy lists that block JIDs |
+//! | offline messages | `offline-messages`, stamped with their arrival times | |
+//! | message archive | `archive` | |
 //!
-//! `lenient` accepts the XML that other servers write. [`reader`] streams the accounts of a document from its files.
+//! `lenient` normalizes the XML that other implementations write. [`reader`] streams accounts from a document's files.
 
 mod archive;
 mod keys;
@@ -38,74 +39,74 @@ pub use nodes::{NodeData, load as load_nodes, store_node};
 pub use ops::export::{PORTABLE_MAX_BYTES, too_large};
 pub use read::{ParsedAccounts, document as read};
 
-/// Upper limit for the nesting of a document. Its elements enclose stanzas that are as deep as a stream allows.
+/// Maximum nesting depth of a document, which must be able to wrap the deepest stanza that a stream allows.
 pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;
-/// Upper limit for elements and texts in an imported document.
+/// Maximum number of element and text nodes in an imported document.
 const NODES_MAX: usize = 1_000_000;
-/// Messages read from the database at a time.
+/// Number of offline messages fetched per query.
 const MESSAGES_AT_ONCE: u32 = 200;
 
-/// All data of an account.
+/// All data that belongs to one account.
 #[derive(Debug, Default)]
 pub struct AccountData {
     /// Localpart in prepared form (RFC 7622).
     pub local: String,
     /// SCRAM keys.
     pub credentials: Credentials,
-    /// Password in plain text; only in imports.
+    /// Plaintext password. Import only.
     pub password: Option<String>,
-    /// Whether the document had the name as the password, which is then left out; only in imports.
+    /// Whether the password was discarded because it equaled the username. Import only.
     pub has_name_as_password: bool,
-    /// Lock of the account; only in imports.
+    /// Account lock. Import only.
     pub lock: Option<Lock>,
-    /// The roster, with open subscription requests.
+    /// The roster, including pending subscription requests.
     pub contacts: Vec<RosterItem>,
     /// The vCard, as XML.
     pub card: Option<Vec<u8>>,
-    /// The block list.
+    /// Blocked JIDs.
     pub blocked: Vec<String>,
-    /// Name, namespace and XML.
+    /// Private XML elements, as `(name, namespace, XML)`.
     pub private: Vec<(String, String, Vec<u8>)>,
     /// PEP nodes.
     pub nodes: Vec<NodeData>,
-    /// Bare JID of the sender, and the stanza.
+    /// Offline messages, as `(sender's bare JID, stanza)`.
     pub messages: Vec<(String, Vec<u8>)>,
-    /// Message archive; only in imports.
+    /// Message archive. Import only.
     pub archive: Vec<ArchivedMessage>,
-    /// Notes about data that is not imported.
+    /// Notes on the data that was skipped.
     pub left_out: Omissions,
 }
 
 impl AccountData {
-    /// Whether there is a password, or keys of one.
+    /// Returns whether the account has a password or SCRAM keys.
     #[must_use]
     pub fn has_password(&self) -> bool {
         self.password.is_some() || self.credentials != Credentials::default()
     }
 
-    /// Whether the only keys are those of SCRAM-SHA-1.
+    /// Returns whether SCRAM-SHA-1 keys are the account's only credential.
     #[must_use]
     pub fn has_only_sha_1_keys(&self) -> bool {
         self.password.is_none() && self.credentials.sha1.is_some() && self.credentials.sha256.is_none()
     }
 }
 
-/// The parts of a document, in UTF-8.
+/// A document, streamed as UTF-8 chunks.
 pub type Parts = BoxStream<'static, Result<Vec<u8>, StorageError>>;
 
-/// Whether a document has the keys of the account's password.
+/// Whether an export includes the account's SCRAM keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PasswordKeys {
-    /// The user can log in at another server with the same password.
+    /// The user can log in to the destination server with the same password.
     Included,
-    /// Nobody can guess the password with the document.
+    /// The document cannot be used to brute-force the password.
     LeftOut,
 }
 
-/// The document of an account; `None` if there is no such account. The archive is read while somebody reads the parts.
+/// Exports an account, or returns `None` if it does not exist. The archive is read lazily as the stream is polled.
 ///
 /// # Errors
-/// If the data without the archive is larger than [`PORTABLE_MAX_BYTES`], or the database fails.
+/// Fails on a database error, or if the data excluding the archive exceeds [`PORTABLE_MAX_BYTES`].
 #[crate::boxed]
 pub async fn export(
     storage: &Storage,
@@ -141,6 +142,7 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
         private: storage.private().all(id).await?,
         ..AccountData::default()
     };
+
     let (mut after, mut bytes): (Option<LogId>, usize) = (None, 0);
     data.nodes = nodes::load(storage, jid.as_str(), &mut bytes).await?;
     loop {
@@ -159,7 +161,7 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
     Ok(Some(data))
 }
 
-/// Parser limits for an imported document.
+/// Returns the parser limits for an imported document.
 fn limits() -> Limits {
     Limits {
         stanza_bytes: PORTABLE_MAX_BYTES * 2,

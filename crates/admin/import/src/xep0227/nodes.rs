@@ -1,4 +1,4 @@
-//! PEP nodes of an account (XEP-0163) in a document (§4.10): the settings of each node, and its items.
+//! Import and export of an account's PEP nodes (XEP-0163), with their configuration and items (XEP-0227 §4.10).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,24 +22,24 @@ use storage::{
 
 use super::{Omissions, pep, read::shown};
 
-/// Nodes read from the database at a time.
+/// Number of PEP nodes fetched per query.
 const NODES_AT_ONCE: u32 = 50;
-/// Upper limit for the items of an imported node. No server lets a node collect more.
+/// Hard item limit for an imported node. No server lets a node accumulate more.
 const ITEMS_MAX: u32 = 1_000_000;
 
-/// A node with everything that belongs to it.
+/// A PEP node with its configuration, affiliations, subscriptions and items.
 #[derive(Debug)]
 pub struct NodeData {
     name: String,
     config: NodeConfig,
     affiliations: Vec<PubsubAffiliation>,
     subscriptions: Vec<PubsubSubscription>,
-    /// The oldest first. Their positions and times do not matter.
+    /// Ordered oldest first. Ordinals and timestamps are ignored.
     items: Vec<PubsubItem>,
 }
 
 impl NodeData {
-    /// The bare JIDs that have an affiliation or a subscription.
+    /// Returns the bare JIDs that have an affiliation or a subscription.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let affiliated = self.affiliations.iter().map(|entry| entry.jid.as_str());
@@ -47,7 +47,7 @@ impl NodeData {
         affiliated.chain(subscribed).map(str::to_owned).collect()
     }
 
-    /// Removes the affiliation and the subscriptions of a bare JID.
+    /// Removes a bare JID's affiliation and subscriptions.
     pub fn forget(&mut self, address: &str) {
         self.affiliations.retain(|entry| entry.jid != address);
         self.subscriptions.retain(|entry| bare(&entry.jid) != address);
@@ -58,10 +58,10 @@ fn bare(jid: &str) -> &str {
     jid.split('/').next().unwrap_or_default()
 }
 
-/// Reads all nodes of an account. `bytes` grows by the size of their items.
+/// Loads all of an account's PEP nodes, adding the size of their items to `bytes`.
 ///
 /// # Errors
-/// If they are larger than [`super::PORTABLE_MAX_BYTES`], or the database fails.
+/// Fails on a database error, or if the total exceeds [`super::PORTABLE_MAX_BYTES`].
 #[crate::boxed]
 pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
     let (mut nodes, mut after) = (Vec::new(), String::new());
@@ -79,7 +79,7 @@ pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<V
 
 async fn load_node(storage: &Storage, node: PubsubNode, bytes: &mut usize) -> Result<NodeData, StorageError> {
     let pubsub = storage.pubsub();
-    // A damaged configuration must not show private items to others.
+    // Fail closed, so that a corrupt configuration does not expose private items.
     let config = NodeConfig::of_stored(&node.config, NodeConfig::of_account()).unwrap_or_else(private);
     Ok(NodeData {
         config,
@@ -90,10 +90,10 @@ async fn load_node(storage: &Storage, node: PubsubNode, bytes: &mut usize) -> Re
     })
 }
 
-/// Stores a node of an account, unless it has one of this name.
+/// Stores a PEP node, unless the account already has one with the same name.
 ///
 /// # Errors
-/// If the database fails.
+/// Fails on a database error.
 #[crate::boxed]
 pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &NodeData) -> Result<(), StorageError> {
     let owner = NodeOwner {
@@ -105,6 +105,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
     let Some(stored) = change.create(&node.name, &owner.jid, &config, None).await? else {
         return Ok(());
     };
+
     let lifetime = match node.config.item_expire {
         Limit::Max => None,
         Limit::Count(seconds) => Some(Duration::from_secs(u64::from(seconds))),
@@ -123,7 +124,8 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         change.put(&stored, &item).await?;
     }
     change.trim(&stored, node.config.max_items.within(ITEMS_MAX)).await?;
-    // The account itself is the owner in any case.
+
+    // The account is always the owner, so skip any explicit affiliation for it.
     for entry in node.affiliations.iter().filter(|entry| entry.jid != owner.jid) {
         change.affiliate(&stored, &entry.jid, Some(&entry.affiliation)).await?;
     }
@@ -133,7 +135,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
     change.commit().await
 }
 
-/// The elements for all nodes.
+/// Builds the two `pubsub` elements that hold the nodes' settings and items.
 pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
     if nodes.is_empty() {
         return Vec::new();
@@ -146,16 +148,16 @@ pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
     ]
 }
 
-/// Reads the nodes of a user. What is not valid is left out and noted.
+/// Parses a user's PEP nodes, skipping and reporting invalid data.
 pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
     let mut nodes = BTreeMap::new();
     let is_of_nodes = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
     for part in user.elements().filter(is_of_nodes).flat_map(Element::elements) {
         let name = part.get("node").unwrap_or_default();
         if name.is_empty() {
-            left_out.add(text!("a node without a name"));
+            left_out.add(text!("an unnamed PEP node"));
         }
-        // The old bookmarks are private XML, too.
+        // Legacy bookmarks are imported as private XML instead.
         if name.is_empty() || name == ns::OLD_BOOKMARKS {
             continue;
         }
@@ -170,24 +172,25 @@ pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
                 .extend(entries(part, |it| subscription(name, it), left_out)),
             "items" => node.items.extend(entries(part, item, left_out)),
             other => left_out.add(text!(
-                "the element {other} of the node {node}",
+                "the element {other} in PEP node {node}",
                 other = shown(other),
                 node = shown(name)
             )),
         }
     }
+
     for node in nodes.values() {
         if node.items.len() > node.config.max_items.within(ITEMS_MAX) as usize {
             let name = shown(&node.name);
             left_out.add(text!(
-                "the oldest items of the node {name}, which has more than its settings allow"
+                "the oldest items in PEP node {name}, which exceeds its item limit"
             ));
         }
     }
     nodes.into_values().collect()
 }
 
-/// Reads the children of an element. Those that are not valid are noted.
+/// Parses each child of `list` with `read`, skipping and reporting invalid ones.
 fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, left_out: &mut Omissions) -> Vec<T> {
     let says_nothing = |entry: &Element| entry.get(&entry.name) == Some("none");
     let entries = list
@@ -197,7 +200,7 @@ fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, left_out: &m
             let read = read(entry);
             if read.is_none() {
                 let (kind, node) = (shown(&entry.name), shown(list.get("node").unwrap_or_default()));
-                left_out.add(text!("an invalid element {kind} of the node {node}"));
+                left_out.add(text!("an invalid {kind} element in PEP node {node}"));
             }
             read
         });
@@ -223,7 +226,7 @@ impl NodeData {
         if config.apply(&form, Unknown::Ignored).is_err() {
             let name = shown(&self.name);
             left_out.add(text!(
-                "the settings of the node {name}, which only its owner can read now"
+                "the settings for PEP node {name}, which is now readable only by its owner"
             ));
             self.config = private();
             return;
@@ -231,7 +234,7 @@ impl NodeData {
         if known_nodes::is_private(&self.name) {
             config.access = AccessModel::Whitelist;
         }
-        // Accounts have no collections.
+        // PEP does not support collection nodes.
         config.kind = NodeKind::Leaf;
         config.collection = String::new();
         self.config = config;
@@ -260,7 +263,7 @@ impl NodeData {
     }
 }
 
-/// Configuration of a node that only its owner can read.
+/// Returns a configuration under which only the owner can read the node.
 fn private() -> NodeConfig {
     NodeConfig {
         access: AccessModel::Whitelist,

@@ -1,5 +1,7 @@
-//! vCards, avatars and bookmarks that an imported document has only as published data (XEP-0163), as Prosody stores them.
-//! They become a vCard (XEP-0054) and private XML (XEP-0049), too, because this server has both.
+//! Converts vCards, avatars and bookmarks that a document contains only in PEP (XEP-0163), which is how Prosody stores
+//! them.
+//!
+//! Hearth keeps both representations, so this data is also imported as a vCard (XEP-0054) and private XML (XEP-0049).
 
 use protocol::{
     Element, ns,
@@ -11,12 +13,12 @@ use protocol::{
 
 use super::AccountData;
 
-/// Data of the nodes.
+/// Namespace for node items.
 pub(super) const NS: &str = ns::PUBSUB;
-/// Settings of the nodes.
+/// Namespace for node settings.
 pub(super) const SETTINGS: &str = ns::PUBSUB_OWNER;
 
-/// Adds the older forms of the data, unless the document has them already.
+/// Derives the legacy vCard and bookmarks from PEP, unless the document already provides them.
 pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
     let (mut card, mut photo, mut bookmarks) = (None, None, None);
     for node in pubsub.elements().filter(|node| node.is("items", NS)) {
@@ -37,28 +39,30 @@ pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
             _ => {}
         }
     }
+
     if data.card.is_none() && (card.is_some() || photo.is_some()) {
         let card = card.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
         let photo = photo.map(|photo| convert_photo(pubsub, &photo));
         data.card = Some(card.children_from(photo).to_xml().into_bytes());
     }
+
     let has_bookmarks = data
         .private
         .iter()
         .any(|(_, namespace, _)| namespace == ns::OLD_BOOKMARKS);
-    if let Some(bookmarks) = bookmarks.filter(|_| !has_bookmarks) {
+    if !has_bookmarks && let Some(bookmarks) = bookmarks {
         let xml = bookmarks.to_xml().into_bytes();
         data.private
             .push(("storage".to_owned(), ns::OLD_BOOKMARKS.to_owned(), xml));
     }
 }
 
-/// Content of an item. Prosody writes an item inside each item.
+/// Returns an item's payload, unwrapping the extra `<item/>` that Prosody nests inside each item.
 pub(super) fn payload(item: &Element) -> Option<&Element> {
     item.find("item", NS).unwrap_or(item).elements().next()
 }
 
-/// The contents of a node's items, each with the id of its item.
+/// Yields the item ID and payload for each item whose payload has the given name and namespace.
 fn payloads<'a>(node: &'a Element, name: &'a str, namespace: &'a str) -> impl Iterator<Item = (&'a str, &'a Element)> {
     node.elements().filter_map(move |item| {
         let payload = payload(item).filter(|payload| payload.is(name, namespace))?;
@@ -73,7 +77,7 @@ fn convert_photo(pubsub: &Element, base64: &str) -> Element {
     let info = nodes
         .flat_map(|node| payloads(node, "metadata", ns::AVATAR_METADATA))
         .filter_map(|(_, metadata)| metadata.find("info", ns::AVATAR_METADATA)?.get("type"));
-    // XEP-0084 §4.1: there is always a PNG image.
+    // XEP-0084 §4.1: a PNG version is always available.
     let kind = info.last().unwrap_or("image/png");
     let part = |name: &str, text: &str| Element::new(name, ns::VCARD).text(text);
     Element::new("PHOTO", ns::VCARD)

@@ -1,4 +1,5 @@
-//! Parser for XEP-0227 documents. What cannot be imported is left out and noted, so that one bad entry loses nobody.
+//! Parser for XEP-0227 documents. Data that cannot be imported is skipped and reported, so one bad entry does not fail
+//! an entire account.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +9,19 @@ use storage::{Lock, RosterItem, Subscription};
 
 use super::{AccountData, Omissions, SCRAM, archive, keys, nodes, parse_leniently, pep};
 
-/// Accounts by address.
+/// Each account's JID and parse result.
 pub type ParsedAccounts = Vec<(String, Result<AccountData, Text>)>;
 
-/// XEP-0016: Privacy Lists. ejabberd writes block lists in this form.
+/// Privacy lists (XEP-0016), which ejabberd uses to export blocklists.
 const PRIVACY: &str = "jabber:iq:privacy";
-/// The mark of a locked account among the private XML of ejabberd.
+/// Namespace of the private XML element with which ejabberd marks a banned account.
 const BANNED: &str = "jabber:ejabberd:banned";
-/// Tigase's attributes of a user.
+/// Namespace for Tigase's user attributes.
 const TIGASE: &str = "tigase:xep-0227:user:0";
-/// Longest address in a message, in characters.
+/// Maximum length of document text quoted in a note.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// Whether this is an element of XEP-0227 itself.
+/// Returns whether `element` is the XEP-0227 element called `name`.
 fn is(element: &Element, name: &str) -> bool {
     element.name == name && is_portable(element)
 }
@@ -29,19 +30,20 @@ fn is_portable(element: &Element) -> bool {
     matches!(element.ns.as_str(), ns::PORTABLE | ns::PORTABLE_DRAFT)
 }
 
-/// Reads the accounts of a document.
+/// Parses all accounts in a document.
 ///
 /// # Errors
-/// If it is no such document, or has no accounts.
+/// Fails if `xml` is not an XEP-0227 document or contains no accounts.
 pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
     let (root, has_replaced) = parse_leniently(xml.trim_start_matches('\u{feff}'), "")
-        .map_err(|_| text!("this is not well-formed XML, or it is too large"))?;
+        .map_err(|_| text!("the XML is malformed or too large"))?;
     if !is(&root, "server-data") {
         return Err(text!(
             "this is not an XEP-0227 document: its root element is not server-data"
         ));
     }
     check_includes(&root)?;
+
     let mut accounts = Vec::new();
     for host in root.elements().filter(|host| is(host, "host")) {
         check_includes(host)?;
@@ -54,7 +56,7 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
                 && has_replaced
                 && user.to_xml().contains(char::REPLACEMENT_CHARACTER)
             {
-                data.left_out.add(text!("characters that XML does not allow"));
+                data.left_out.add(text!("invalid XML characters"));
             }
             accounts.push((address, data));
         }
@@ -65,7 +67,7 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
     Ok(accounts)
 }
 
-/// Refuses a document that is split into several files. Only the command line can read the other ones.
+/// Rejects a document that uses XInclude, because only the command line can read the included files.
 fn check_includes(parent: &Element) -> Result<(), Text> {
     match parent.find("include", ns::XINCLUDE) {
         None => Ok(()),
@@ -79,8 +81,8 @@ fn check_includes(parent: &Element) -> Result<(), Text> {
 fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
     let mut data = keys::read(user)?;
     data.local = user.get("name").unwrap_or_default().to_owned();
-    // COMPAT(Openfire, plugin User Import Export): it writes the name if it does not know the password. Anybody could log
-    // in to such an account.
+    // COMPAT(Openfire, plugin User Import Export): the plugin exports the username when it does not know the password,
+    // which would let anyone log in to the account.
     let is_name = |password: &mut String| password.eq_ignore_ascii_case(&data.local);
     data.has_name_as_password = data.password.take_if(is_name).is_some();
     if matches!(user.get(&format!("{{{TIGASE}}}status")), Some(status) if status != "active") {
@@ -89,6 +91,7 @@ fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
             until: None,
         });
     }
+
     let account = address.parse::<Jid>().ok();
     let mut contacts = Contacts::new(account.as_ref());
     for part in user.elements() {
@@ -114,27 +117,28 @@ fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
                 }
             }
             ("archive", ns::PORTABLE_ARCHIVE) => {
-                // Without a valid address, the account is refused.
+                // An account with an invalid JID is rejected later anyway.
                 if let Some(account) = &account {
                     data.archive.extend(archive::read(part, account, &mut data.left_out));
                 }
             }
             (name, namespace) => {
                 let (name, namespace) = (shown(name), shown(namespace));
-                data.left_out.add(text!("the element {name} of {namespace}"));
+                data.left_out.add(text!("the element {name} in namespace {namespace}"));
             }
         }
     }
+
     data.contacts = contacts.items.into_values().collect();
     data.nodes = nodes::read(user, &mut data.left_out);
-    // Last, because a vCard or bookmarks in the usual place are better than converted ones.
+    // Runs last, so that a native vCard or bookmarks take precedence over those converted from PEP.
     for part in user.elements().filter(|part| part.is("pubsub", pep::NS)) {
         pep::read(part, &mut data);
     }
     Ok(data)
 }
 
-/// The roster, and the subscription requests that wait for an answer. Both can come first in a document.
+/// Merges the roster with pending subscription requests, which a document may list in either order.
 struct Contacts<'a> {
     account: Option<&'a Jid>,
     items: BTreeMap<String, RosterItem>,
@@ -171,7 +175,7 @@ impl<'a> Contacts<'a> {
             Some("to") => Subscription::To,
             Some("from") => Subscription::From,
             Some("both") => Subscription::Both,
-            Some(_) => return Err(text!("its subscription is unknown")),
+            Some(_) => return Err(text!("unknown subscription state")),
         };
         let jid = parse(item.get("jid"))?.to_bare();
         if Some(&jid) == self.account {
@@ -196,7 +200,7 @@ impl<'a> Contacts<'a> {
     fn read_request(&mut self, part: &Element, left_out: &mut Omissions) {
         let request = stanza(part, self.account).filter(|stanza| is_request(stanza, self.account));
         let Some((from, request)) = request.and_then(|request| Some((request.from.clone()?.to_bare(), request))) else {
-            return left_out.add(text!("a subscription request that is not valid"));
+            return left_out.add(text!("an invalid subscription request"));
         };
         let stranger = || RosterItem {
             jid: from.to_string(),
@@ -207,36 +211,36 @@ impl<'a> Contacts<'a> {
     }
 }
 
-/// Whether this is a subscription request that somebody else has sent.
+/// Returns whether `stanza` is a subscription request from a JID other than the account's own.
 fn is_request(stanza: &Stanza, account: Option<&Jid>) -> bool {
     let from = stanza.from.as_ref().map(Jid::bare_str);
     stanza.kind == Kind::Presence(PresenceType::Subscribe) && from != account.map(Jid::as_str)
 }
 
-/// Adds an address to the block list.
+/// Adds a JID to the blocklist, or reports it if it is invalid.
 fn block(address: Option<&str>, data: &mut AccountData) {
     match parse(address) {
         Ok(jid) => data.blocked.push(jid.to_string()),
         Err(why) => {
             let address = shown(address.unwrap_or_default());
-            data.left_out.add(text!("the blocked address {address}: {why}"));
+            data.left_out.add(text!("the blocked JID {address}: {why}"));
         }
     }
 }
 
-/// Adds the addresses that the default list blocks completely to the block list.
+/// Adds the JIDs that the default privacy list blocks unconditionally to the blocklist.
 fn privacy_lists(query: &Element, data: &mut AccountData) {
     let default = query.find("default", PRIVACY).and_then(|default| default.get("name"));
     let mut has_other_rules = false;
     for list in query.elements().filter(|list| list.is("list", PRIVACY)) {
         for rule in list.elements() {
-            // Without the kinds of stanzas, or with all four, a rule is for all of them.
+            // A rule applies to every stanza if it names either no stanza kinds or all four.
             let is_for_all = matches!(rule.elements().count(), 0 | 4);
             match (rule.get("type"), rule.get("action")) {
                 (Some("jid"), Some("deny")) if is_for_all && default.is_some() && list.get("name") == default => {
                     block(rule.get("value"), data);
                 }
-                // The usual last rule: everything else is allowed.
+                // Ignore the customary fall-through rule that allows everything else.
                 (None, Some("allow")) => {}
                 _ => has_other_rules = true,
             }
@@ -244,7 +248,7 @@ fn privacy_lists(query: &Element, data: &mut AccountData) {
     }
     if has_other_rules {
         data.left_out.add(text!(
-            "privacy lists (XEP-0016), except the addresses that are always blocked"
+            "privacy lists (XEP-0016), except for JIDs that are blocked unconditionally"
         ));
     }
 }
@@ -264,7 +268,8 @@ fn message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
     let from = stanza.as_ref().and_then(|stanza| stanza.from.clone());
     match (stanza, from) {
         (Some(mut stanza), Some(from)) => {
-            // COMPAT(Openfire, plugin User Import Export): it writes the time twice, and old versions in another format.
+            // COMPAT(Openfire, plugin User Import Export): the plugin writes the delay stamp twice, and older versions
+            // use a different format. Keep only the first valid one.
             let mut has_time = false;
             stanza.children.retain(|child| {
                 let is_first_time = || Delay::parse(&child.to_element()).is_some() && !has_time;
@@ -274,17 +279,17 @@ fn message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
             });
             data.messages.push((from.bare_str().to_owned(), stored(&stanza)));
         }
-        _ => data.left_out.add(text!("an offline message that is not valid")),
+        _ => data.left_out.add(text!("an invalid offline message")),
     }
 }
 
-/// Whether this element is a stanza. Prosody writes some without their namespace, so they seem to have that of their
-/// parent.
+/// Returns whether `element` is in a stanza namespace. Prosody omits the namespace on some stanzas, so they inherit
+/// XEP-0227's from their parent.
 fn is_stanza(element: &Element) -> bool {
     element.ns == ns::CLIENT || is_portable(element)
 }
 
-/// Converts an element to a stanza, with the account as its recipient if it has none.
+/// Converts an element to a stanza, defaulting the recipient to `account`.
 fn stanza(element: &Element, account: Option<&Jid>) -> Option<Stanza> {
     if !is_stanza(element) {
         return None;
@@ -307,7 +312,7 @@ fn set_stanza_namespace(element: &mut Element) {
     }
 }
 
-/// The stanza in stored form.
+/// Serializes a stanza in Hearth's storage format.
 pub(super) fn stored(stanza: &Stanza) -> Vec<u8> {
     let mut xml = Vec::new();
     stanza.write_standalone(&mut xml);
@@ -315,11 +320,11 @@ pub(super) fn stored(stanza: &Stanza) -> Vec<u8> {
 }
 
 fn parse(address: Option<&str>) -> Result<Jid, Text> {
-    let address = address.ok_or_else(|| text!("the address is missing"))?;
+    let address = address.ok_or_else(|| text!("missing JID"))?;
     address.parse::<Jid>().map_err(|error| error.text())
 }
 
-/// A text from the document, as far as a message shows it.
+/// Truncates text from the document for quoting in a note.
 pub(super) fn shown(text: &str) -> String {
     text.chars().take(SHOWN_CHARS_MAX).collect()
 }

@@ -7,11 +7,11 @@ use storage::{RosterItem, ScramKeys};
 
 use super::{AccountData, SCRAM, nodes};
 
-/// The document in two parts: before and after the messages of the archive.
+/// Serializes the document as a prefix and a suffix, between which the caller streams the archived messages.
 pub(super) fn document(domain: &str, data: &AccountData) -> [String; 2] {
     let host = Element::new("host", ns::PORTABLE).attr("jid", domain).child(user(data));
     let xml = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
-    // The account has at least a roster, so it has an end tag.
+    // `user` always contains at least a roster, so it is never self-closing.
     let (start, end) = xml.split_at(xml.rfind("</user>").unwrap_or(xml.len()));
     [
         format!(
@@ -36,6 +36,7 @@ fn user(data: &AccountData) -> Element {
         .attr("name", &data.local)
         .children_from(keys)
         .child(roster);
+
     let requests = data.contacts.iter().filter_map(|item| item.pending_in.as_deref());
     user = user.children_from(requests.filter_map(stanza));
     let card = data.card.as_deref().and_then(|card| tree::parse(card, "").ok());
@@ -86,7 +87,7 @@ fn stanza(xml: &[u8]) -> Option<Element> {
     Stanza::parse(xml).ok().map(|stanza| stanza.to_element())
 }
 
-/// Adds the time of arrival (XEP-0203) to a message that has none.
+/// Stamps a message with its arrival time (XEP-0203), unless it already has a delay stamp.
 pub(super) fn dated(xml: &[u8], at: Timestamp, domain: &str) -> Vec<u8> {
     let stanza = Stanza::parse(xml).ok();
     let Some(stanza) = stanza.filter(|stanza| !stanza.has("delay", ns::DELAY)) else {

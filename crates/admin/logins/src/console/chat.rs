@@ -1,5 +1,7 @@
-//! Commands that administrators send from a chat client. The password alone opens a chat session, so the allowed
-//! networks and the second factor hold there as at the console.
+//! Access checks for admin commands sent from a chat client.
+//!
+//! A password alone is enough to open an XMPP session, so these commands must enforce the console's IP allowlist and
+//! 2FA themselves.
 
 use std::time::Duration;
 
@@ -9,10 +11,10 @@ use storage::AccountId;
 use super::{LoginError, Logins, login::unavailable};
 
 impl Logins {
-    /// Checks that the actor's address may administer this server (`console.allowed`).
+    /// Checks the actor's IP address against `console.allowed`.
     ///
     /// # Errors
-    /// If it may not.
+    /// Fails if the IP address is not allowed.
     pub fn check_address(&self, actor: &Actor) -> Result<(), OpsError> {
         match actor.address() {
             Some(from) if !self.settings.load().is_address_allowed(from) => Err(OpsError::AddressNotAllowed(from)),
@@ -20,10 +22,10 @@ impl Logins {
         }
     }
 
-    /// Whether the administrator has to enter a code before a change, because the account has a second factor.
+    /// Returns whether the administrator has enabled 2FA and must therefore enter a code before making changes.
     ///
     /// # Errors
-    /// If the account has none although every administrator needs one, or the database fails.
+    /// Fails if 2FA is mandatory but the account has not enabled it, or on a database error.
     #[crate::boxed]
     pub async fn needs_code(&self, actor: &Actor) -> Result<bool, OpsError> {
         let factor = match self.account(actor).await? {
@@ -38,11 +40,10 @@ impl Logins {
         Ok(has_factor)
     }
 
-    /// Checks a code that the administrator has entered in a chat client. The tries count together with those at the
-    /// console.
+    /// Verifies a 2FA code entered in a chat client. Attempts count toward the same limit as those in the console.
     ///
     /// # Errors
-    /// If the code is wrong, or there were too many attempts.
+    /// Fails if the code is wrong or there have been too many attempts.
     #[crate::boxed]
     pub async fn confirm_code(&self, actor: &Actor, code: &str) -> Result<(), LoginError> {
         let account = self.account(actor).await.map_err(unavailable)?;
@@ -53,7 +54,7 @@ impl Logins {
         self.check_code(account, &parts, code, from).await
     }
 
-    /// Time for which a confirmed code is valid for further changes.
+    /// Returns how long a verified code authorizes further changes.
     #[must_use]
     pub fn proof_lasts(&self) -> Duration {
         self.settings.load().proof_lasts

@@ -1,13 +1,13 @@
-//! Failed logins in the audit log. There is one entry for each address and minute, with a counter, so that an attacker
-//! cannot fill the log.
+//! Records failed logins in the audit log. Failures are coalesced into one entry per IP address per minute, so that an
+//! attacker cannot flood the log.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use ops::{OpsError, audit::Audit};
 use parking_lot::Mutex;
 
-/// Upper limit for addresses with an entry of their own in a minute. All others share one, which limits an attack to
-/// 50,000 entries a day on one node.
+/// Maximum number of IP addresses that get their own entry in any minute. The rest share one entry, which caps an
+/// attack at 50,000 entries per node per day.
 const ADDRESSES_MAX: usize = 32;
 
 /// Counters for failed logins on this node.
@@ -17,19 +17,21 @@ pub(super) struct FailedLogins {
     minutes: Arc<Mutex<HashMap<IpAddr, Minute>>>,
 }
 
-/// Failed logins from one address within a minute.
+/// Failed logins from one IP address within one minute.
 struct Minute {
+    /// Minutes since the Unix epoch.
     number: i64,
     count: u64,
     /// ID of the audit entry, once it is written.
     entry: Option<i64>,
 }
 
-/// Action for a new failed login.
+/// The audit log write that a new failure requires.
 enum Next {
     Begin,
+    /// Update the entry with this ID to the given count.
     Restate(i64, u64),
-    /// The task that is writing the entry will include this login.
+    /// Another task is inserting the entry and will include this failure.
     Nothing,
 }
 
@@ -41,11 +43,10 @@ impl FailedLogins {
         }
     }
 
-    /// Counts a failed login to this account. If it cannot be recorded, there is only a log line: the client must not
-    /// notice.
+    /// Records a failed login to `target`. Errors are only logged, because the client must not be able to observe them.
     pub(super) async fn record_failure(&self, from: IpAddr, target: &str, now: jiff::Timestamp) {
         if let Err(error) = self.record(from, target, now).await {
-            tracing::error!(%error, "could not record a failed login");
+            tracing::error!(%error, "failed to write a failed login to the audit log");
         }
     }
 
@@ -71,12 +72,14 @@ impl FailedLogins {
     }
 }
 
+/// Counts a failure in minute `number`. Returns the key it was counted under and the write it requires.
 fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> (IpAddr, Next) {
     if minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin) {
         minutes.retain(|_, minute| minute.number == number);
     }
     let is_full = minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin);
     let origin = if is_full { OTHER_ADDRESSES } else { origin };
+
     let minute = minutes.entry(origin).or_insert(Minute {
         number: i64::MIN,
         count: 0,
@@ -97,7 +100,8 @@ fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> 
     (origin, next)
 }
 
-/// Address for counting. IPv6 addresses count by their /64 network, because one client can use all 2⁶⁴ addresses of it.
+/// Returns the key to count failures under. IPv6 addresses are grouped by /64, because a single client can control the
+/// whole prefix.
 fn origin(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6((address.to_bits() & !u128::from(u64::MAX)).into()),
@@ -126,9 +130,9 @@ mod tests {
             let (_, next) = count(&mut minutes, IpAddr::V4(address.into()), 7);
             begun += usize::from(matches!(next, Next::Begin));
         }
-        assert_eq!(begun, ADDRESSES_MAX + 1, "and one for all others");
+        assert_eq!(begun, ADDRESSES_MAX + 1, "excess IP addresses share one entry");
         let (_, next) = count(&mut minutes, IpAddr::V4(9_999.into()), 8);
-        assert!(matches!(next, Next::Begin), "another minute");
+        assert!(matches!(next, Next::Begin), "a new minute starts a new entry");
         assert!(minutes.len() <= ADDRESSES_MAX + 1);
     }
 

@@ -1,5 +1,4 @@
-//! Login at the console with a password and, if set up, a second factor; and confirmation of both before sensitive
-//! operations.
+//! Console login with a password and optional 2FA, and re-authentication before sensitive operations.
 
 use std::net::IpAddr;
 
@@ -22,10 +21,11 @@ use storage::{AccountId, PendingConsoleLogin};
 use super::{LoginError, LoginStep, Logins};
 
 impl Logins {
-    /// Checks a password and starts a login, or asks for a code. An address without a domain belongs to the first host.
+    /// Verifies a password, then either completes the login or requests a 2FA code. A username without a domain is
+    /// looked up on the first host.
     ///
     /// # Errors
-    /// If the address or password is wrong, the account has no role, or there were too many attempts.
+    /// Fails if the JID or password is wrong, the account has no role, or there have been too many attempts.
     #[crate::boxed]
     pub async fn log_in(&self, address: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
         let parts = self.split_address(address).await?;
@@ -35,7 +35,7 @@ impl Logins {
         self.enter_or_wait(&grant).await
     }
 
-    /// Checks the password of an administrator for one request of a program. Returns the bare JID and the role.
+    /// Verifies an administrator's password for a single API request, and returns the bare JID and role.
     pub(crate) async fn check_program(
         &self,
         address: &str,
@@ -47,10 +47,11 @@ impl Logins {
             .check_administrator(EntryPoint::OpenfirePassword, &parts, password, from)
             .await?;
         let (account, _) = *grant;
+
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         let jid = Jid::from_parts(Some(&parts.0), &parts.1, None).ok();
         let role = match self.storage.administrators().role(account).await.map_err(unavailable)? {
-            // A password alone must not be enough for such an account.
+            // A password alone must not grant access to an account with 2FA.
             _ if factor.is_some_and(|factor| factor.confirmed_at.is_some()) => None,
             Some(storage::Role::Owner) => Some(Role::Owner),
             Some(storage::Role::ReadOnly) => Some(Role::ReadOnly),
@@ -67,7 +68,7 @@ impl Logins {
         Ok(grant.map(|_| caller))
     }
 
-    /// Starts a login, or asks for a code if the account has a second factor.
+    /// Completes the login, or leaves it pending if the account requires a 2FA code.
     pub(super) async fn enter_or_wait(&self, grant: &Grant<(AccountId, i64)>) -> Result<LoginStep, LoginError> {
         let (account, _) = **grant;
         let from = grant.address();
@@ -76,6 +77,7 @@ impl Logins {
             let (token, actor) = self.enter(grant).await?;
             return Ok(LoginStep::In(token, actor));
         }
+
         let token = Token::generate();
         let sessions = self.storage.console_sessions();
         let waits = sessions.wait(&token.hash(), **grant, &from.to_string()).await;
@@ -85,10 +87,10 @@ impl Logins {
         Ok(LoginStep::Code(token))
     }
 
-    /// Completes a login that waits for a code.
+    /// Completes a pending login with a 2FA code.
     ///
     /// # Errors
-    /// If no login waits with this token, the code is wrong, or there were too many attempts.
+    /// Fails if `token` matches no pending login, the code is wrong, or there have been too many attempts.
     #[crate::boxed]
     pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
@@ -101,12 +103,13 @@ impl Logins {
             credentials_version,
         } = waiting.ok_or(LoginError::TooLate)?;
         let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::TooLate)?;
-        // `enter` reads the current lock and role, and admits the new cookie with them.
+
+        // The real lock state and role are checked later, when `complete_login` admits the new cookie.
         let grant = arrival
             .admit(Subject::authenticated(&jid).owner(true), (account, credentials_version))
             .await?;
         self.check_code(account, &(local, domain), code, from).await?;
-        // If two requests use the same token at once, only one succeeds.
+        // If two requests race with the same token, only one succeeds.
         if sessions.remove_waiting(&token.hash()).await.map_err(unavailable)? {
             self.enter(&grant).await
         } else {
@@ -114,21 +117,21 @@ impl Logins {
         }
     }
 
-    /// Whether a login with this token waits for a code.
+    /// Returns whether `token` belongs to a login that is waiting for a 2FA code.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn is_waiting(&self, token: &Token) -> Result<bool, OpsError> {
         let waiting = self.storage.console_sessions().find_waiting(&token.hash()).await?;
         Ok(waiting.is_some())
     }
 
-    /// Confirms the identity of an administrator by password and, if set up, second factor. Sensitive operations are
-    /// then allowed for some time.
+    /// Re-authenticates an administrator with their password and, if enabled, a 2FA code. This unlocks sensitive
+    /// operations for a limited time.
     ///
     /// # Errors
-    /// If the password or the code is wrong, or there were too many attempts.
+    /// Fails if the password or code is wrong, or there have been too many attempts.
     #[crate::boxed]
     pub async fn prove(
         &self,
@@ -154,7 +157,7 @@ impl Logins {
             .map_err(unavailable)
     }
 
-    /// Checks the password and admits the account if it has a role. The grant has the credentials version.
+    /// Verifies the password and admits the account if it has a role. The grant carries the credentials version.
     async fn check_administrator(
         &self,
         entry: EntryPoint,
@@ -174,7 +177,7 @@ impl Logins {
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => {
                 let is_blocked = self.authenticator.is_address_blocked(LoginKind::Console, from);
                 let why = match failure.text {
-                    _ if is_blocked => text!("too many failed logins from this address; try again in an hour"),
+                    _ if is_blocked => text!("too many failed logins from this IP address; try again in an hour"),
                     Some(why) => Text::untranslated(why),
                     None => text!("try again later"),
                 };
@@ -182,6 +185,7 @@ impl Logins {
             }
             Err(_) => None,
         };
+
         let role = match account {
             Some((account, _)) => self.storage.administrators().role(account).await.map_err(unavailable)?,
             None => None,
@@ -206,7 +210,7 @@ impl Logins {
         }
     }
 
-    /// Checks a code of the second factor or a recovery code. Each code works only once.
+    /// Verifies a TOTP code or a recovery code. Both are single-use.
     pub(super) async fn check_code(
         &self,
         account: AccountId,
@@ -223,6 +227,7 @@ impl Logins {
         if !factors.attempt(account).await.map_err(unavailable)? {
             return Err(LoginError::NotNow(OpsError::TooManyCodes.text()));
         }
+
         let code = without_spaces(code);
         let secret = decrypt_secret(&self.sealing, account, &factor.secret).await;
         let now = self.storage.now();
@@ -237,18 +242,18 @@ impl Logins {
         if is_right.map_err(unavailable)? {
             return Ok(());
         }
+
         if let Err(error) = secret {
-            // A recovery code would have worked without the secret.
-            tracing::error!("the second factor of {local}@{domain} cannot be read: {error}");
-            return Err(LoginError::NotNow(text!("your second factor cannot be read: {error}")));
+            // Reported only now, because a recovery code works even without the secret.
+            tracing::error!("failed to read the 2FA secret for {local}@{domain}: {error}");
+            return Err(LoginError::NotNow(text!("failed to read your two-factor authentication secret: {error}")));
         }
         self.authenticator.count_wrong_code(domain, local, from);
         self.record_failed_login(local, domain, from).await;
         Err(LoginError::WrongCode)
     }
 
-    /// Records a failed login. If the address is not valid, it is not recorded: it may be a password typed into the
-    /// wrong field.
+    /// Records a failed login. An invalid JID is redacted, because it may be a password typed into the wrong field.
     async fn record_failed_login(&self, local: &str, domain: &str, from: IpAddr) {
         let address = format!("{local}@{domain}");
         let target = match account_address(&address) {
@@ -269,6 +274,7 @@ impl Logins {
         if !added.map_err(unavailable)? {
             return Err(LoginError::TooLate);
         }
+
         let failed = |error: OpsError| LoginError::NotNow(error.text());
         let login = self.find(&token, from, true).await.map_err(failed)?;
         let actor = login.ok_or(LoginError::Wrong)?.actor;
@@ -281,8 +287,8 @@ impl Logins {
         Ok((token, actor))
     }
 
-    /// Splits an address into localpart and domain. An address that is not valid is accepted here, and no account is
-    /// found for it.
+    /// Splits a login name into localpart and domain. An invalid JID is passed through and later fails the account
+    /// lookup.
     async fn split_address(&self, address: &str) -> Result<(String, String), LoginError> {
         let address = address.trim();
         if let Some((local, domain)) = address.rsplit_once('@') {
@@ -297,6 +303,6 @@ impl Logins {
 
 #[allow(clippy::needless_pass_by_value)]
 pub(super) fn unavailable(error: storage::StorageError) -> LoginError {
-    tracing::error!(%error, "console login failed: the database does not answer");
+    tracing::error!(%error, "console login failed: database unavailable");
     LoginError::NotNow(text!("the database is not responding; try again later"))
 }

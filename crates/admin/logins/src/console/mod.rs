@@ -1,12 +1,9 @@
-//! Console logins.
+//! Admin console logins. This module looks up and ends active logins; the submodules authenticate.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | active logins, and logging out | here |
-//! | logging in, and confirming the identity | `login` |
-//! | single sign-on | `sign_on` |
-//! | commands from chat clients: allowed networks and second factor | `chat` |
-//! | failed logins in the audit log | `failed` |
+//! - `login`: password login, 2FA and re-authentication
+//! - `sign_on`: single sign-on
+//! - `chat`: network and 2FA checks for commands sent from chat clients
+//! - `failed`: audit entries for failed logins
 
 mod chat;
 mod failed;
@@ -37,10 +34,10 @@ use failed::FailedLogins;
 pub(crate) use sign_on::SIGN_ONS;
 pub use sign_on::{finish_sign_on, uses_sign_on};
 
-/// Maximum duration of a login, even without idle time.
+/// Maximum lifetime of a login, regardless of activity.
 pub const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
 
-/// Operations on console logins.
+/// Authenticates administrators and manages their console logins.
 #[derive(Clone)]
 pub struct Logins {
     storage: Storage,
@@ -52,65 +49,65 @@ pub struct Logins {
     sealing: Sealing,
 }
 
-/// Result of a correct password.
+/// Outcome of successful first-factor authentication.
 #[derive(Debug)]
 pub enum LoginStep {
     /// The login is complete.
     In(Token, Actor),
-    /// A code is required. The token identifies the login and must come with the code.
+    /// A 2FA code is required. The token identifies the pending login and must accompany the code.
     Code(Token),
 }
 
 /// A logged-in administrator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
-    /// Actor with its present role.
+    /// The administrator, with their current role.
     pub actor: Actor,
-    /// Whether the identity was confirmed recently enough for sensitive operations.
+    /// Whether the administrator authenticated recently enough for sensitive operations.
     pub is_proven: bool,
-    /// Whether the administrator has a second factor.
+    /// Whether the administrator has enabled 2FA.
     pub has_second_factor: bool,
-    /// Whether every administrator needs a second factor.
+    /// Whether 2FA is mandatory for all administrators.
     pub is_factor_required: bool,
 }
 
 /// One of the administrator's own logins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginInfo {
-    /// IP address of the login.
+    /// IP address that the administrator logged in from.
     pub address: String,
     /// Time of the login.
     pub created_at: Timestamp,
     /// Time of the last request.
     pub used_at: Timestamp,
-    /// Whether it is the present login.
+    /// Whether this is the login that requested the list.
     pub is_this: bool,
 }
 
-/// Reason why a login failed.
+/// Errors from console login and re-authentication.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LoginError {
-    /// Wrong address or password, or an account without a role. The client does not learn which.
+    /// The JID or password is wrong, or the account has no role. The client cannot distinguish these cases.
     Wrong,
-    /// Somebody who has signed on at a provider has no role. The value is the address.
+    /// SSO succeeded for this JID, but the account has no role.
     NoRole(String),
-    /// Wrong code, or one that was used before.
+    /// The 2FA code is wrong or has already been used.
     WrongCode,
-    /// No login with this token waits for a code, or the password changed during the login.
+    /// The token matches no pending login, or the password changed during the login.
     TooLate,
-    /// Logins are not possible now, whatever the password. The value is the reason.
+    /// Login is currently unavailable for the given reason, regardless of the password.
     NotNow(Text),
-    /// The client was not admitted.
+    /// Admission control denied the client.
     Denied(#[from] Denial),
 }
 
 impl Translatable for LoginError {
     fn text(&self) -> Text {
         match self {
-            Self::Wrong => text!("this address and password do not belong to an administrator"),
+            Self::Wrong => text!("this JID and password do not belong to an administrator"),
             Self::NoRole(account) => text!("{account} is not an administrator"),
-            Self::WrongCode => text!("this code is wrong, or has been used: wait for the next one"),
-            Self::TooLate => text!("this took too long: enter your password again"),
+            Self::WrongCode => text!("the code is incorrect or has already been used: wait for the next one"),
+            Self::TooLate => text!("the login timed out: enter your password again"),
             Self::NotNow(why) => why.clone(),
             Self::Denied(denial) => denial.text(),
         }
@@ -122,7 +119,7 @@ i18n::impl_display!(LoginError);
 impl Subsystem for Logins {}
 
 impl Logins {
-    /// Logins of the accounts in `storage`, whose passwords `authenticator` checks.
+    /// Creates the login service for the accounts in `storage`, using `authenticator` to verify passwords.
     #[must_use]
     pub fn new(
         storage: Storage,
@@ -142,11 +139,11 @@ impl Logins {
         }
     }
 
-    /// Finds the login with this token. `is_use` counts as activity and extends the login. `None` also if the
-    /// login is not admitted from this address.
+    /// Looks up the login for `token`, resetting its idle timer if `is_use` is set. Returns `None` if there is no such
+    /// login or it is not admitted from this IP address.
     ///
     /// # Errors
-    /// If the address is refused, or the database fails.
+    /// Fails if the IP address is denied, or on a database error.
     #[crate::boxed]
     pub async fn find(&self, token: &Token, from: IpAddr, is_use: bool) -> Result<Option<Login>, OpsError> {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
@@ -158,6 +155,7 @@ impl Logins {
         let Ok(jid) = Jid::from_parts(Some(&session.localpart), &session.domain, None) else {
             return Ok(None);
         };
+
         let subject = Subject::account(&jid, session.is_locked).owner(session.role == storage::Role::Owner);
         let Ok(session) = arrival.admit(subject, session).await else {
             return Ok(None);
@@ -165,6 +163,7 @@ impl Logins {
         if is_use {
             sessions.touch(&hash, &session).await?;
         }
+
         let Some(actor) = actor(&session, jid) else {
             return Ok(None);
         };
@@ -177,10 +176,10 @@ impl Logins {
         }))
     }
 
-    /// Lists the administrator's logins, latest first; `token` is the present one.
+    /// Lists all logins of the administrator who holds `token`, most recent first.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn list(&self, token: &Token) -> Result<Vec<LoginInfo>, OpsError> {
         let (hash, limits) = (token.hash(), self.limits());
@@ -198,10 +197,11 @@ impl Logins {
         Ok(logins.into_iter().map(info).collect())
     }
 
-    /// Ends all logins of the administrator, including this one, and the chat passwords that they have handed over.
+    /// Ends all of the administrator's logins, including this one, and revokes the web client passwords issued through
+    /// them.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn log_out_everywhere(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
         let work = async {
@@ -216,19 +216,19 @@ impl Logins {
             .await
     }
 
-    /// Removes a login that was replaced by another one.
+    /// Removes a login that a newer one has replaced, without writing an audit entry.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn forget(&self, token: &Token) -> Result<(), OpsError> {
         Ok(self.storage.console_sessions().remove(&token.hash()).await?)
     }
 
-    /// Ends a login.
+    /// Ends a login and records the logout in the audit log.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn log_out(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
         let work = async { Ok(self.storage.console_sessions().remove(&token.hash()).await?) };
@@ -245,10 +245,10 @@ impl Logins {
     }
 }
 
-/// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who has this console login.
+/// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who holds this console login.
 ///
 /// # Errors
-/// If the database fails.
+/// Fails on a database error.
 #[crate::boxed]
 pub async fn log_out_everywhere(services: &Services, actor: &Actor, token: &Token) -> Result<(), OpsError> {
     services.subsystem::<Logins>().log_out_everywhere(actor, token).await?;

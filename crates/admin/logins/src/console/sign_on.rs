@@ -1,4 +1,4 @@
-//! Single sign-on: the return of a browser from its provider, and the login at the console after it.
+//! Single sign-on (SSO): the identity provider's callback and the console login that follows.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -10,22 +10,22 @@ use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
 
 use super::{LoginError, LoginStep, Logins, login::unavailable};
 
-/// Enough for an office behind one address.
+/// High enough for an office that shares one IP address.
 const RATE: Rate = Rate::per_second(2, 100);
 
 pub(crate) const SIGN_ONS: Limit = Limit {
     name: "sign_ons",
-    subject: "Browsers that come back from a provider of single sign-on",
+    subject: "Single sign-on callbacks",
     unit: Unit::Count,
-    bounds: &[("IP address, at each server", Bound::Rate(RATE))],
-    excess: "The page says to try again.",
+    bounds: &[("IP address, per node", Bound::Rate(RATE))],
+    excess: "The page asks the user to try again.",
 };
 
-/// Checks the query with which a browser has come back. Anybody can make one up, and each costs a question to the
-/// provider.
+/// Validates the query string of an SSO callback. Callbacks are rate-limited, because anyone can forge one and each
+/// triggers a request to the provider.
 ///
 /// # Errors
-/// As [`auth_backends::Sources::finish_sign_on`], and if this IP address has come too often.
+/// Fails if [`auth_backends::Sources::finish_sign_on`] does, or if the IP address has exceeded its rate limit.
 #[crate::boxed]
 pub async fn finish_sign_on(
     services: &Services,
@@ -38,14 +38,14 @@ pub async fn finish_sign_on(
             .subsystem::<Logins>()
             .sign_ons
             .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
-    allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
+    allowed.map_err(|_| SourceError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
     on_behalf_of(from, services.sources.finish_sign_on(attempt, query)).await
 }
 
-/// Whether an administrator proves their identity at a provider of single sign-on, and not by a password.
+/// Returns whether an administrator authenticates through SSO rather than with a password.
 ///
 /// # Errors
-/// If the database fails.
+/// Fails on a database error.
 #[crate::boxed]
 pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, OpsError> {
     let Actor::Account { jid, .. } = actor else {
@@ -53,12 +53,13 @@ pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, Op
     };
     let mut providers = services.sources.providers();
     providers.retain(|provider| provider.host == jid.domain());
-    let Some(account) = find_account(&services.storage, jid)
-        .await?
-        .filter(|_| !providers.is_empty())
-    else {
+    let Some(account) = find_account(&services.storage, jid).await? else {
         return Ok(false);
     };
+    if providers.is_empty() {
+        return Ok(false);
+    }
+
     let is_of_provider = providers
         .iter()
         .any(|provider| account.link.source.as_ref() == Some(&provider.source));
@@ -66,11 +67,11 @@ pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, Op
 }
 
 impl Logins {
-    /// Starts a login after single sign-on, or asks for a code. If the browser has the login `present` of the same
-    /// administrator, and that needs no code, it is confirmed instead.
+    /// Completes a login after SSO, or requests a 2FA code. If the browser's `present` login belongs to the same
+    /// administrator and needs no code, that login is re-authenticated instead.
     ///
     /// # Errors
-    /// If the person has no role or is not admitted, or the database fails.
+    /// Fails if the user has no role or is not admitted, or on a database error.
     #[crate::boxed]
     pub async fn sign_on(
         &self,
@@ -85,11 +86,13 @@ impl Logins {
                 .await;
             return Err(LoginError::NoRole(person.jid.to_string()));
         }
-        // `find` reads the role, and refuses everybody but owners at a disabled host.
+
+        // `find` checks the real role later, and admits only owners if the host is disabled.
         let subject = Subject::account(&person.jid, person.account.is_locked(self.storage.now())).owner(true);
         let grant = arrival
             .admit(subject, (person.account.id, person.account.credentials_version))
             .await?;
+
         let login = match &present {
             Some(token) => self
                 .find(token, from, true)
@@ -102,9 +105,10 @@ impl Logins {
             Some((token, login)) => LoginStep::In(token, login.actor),
             None => self.enter_or_wait(&grant).await?,
         };
+
         if let LoginStep::In(token, _) = &step {
-            // A provider that lets an open browser through has not seen a proof now. It tells no time if somebody has
-            // removed `max_age` from the address of its page.
+            // Use the provider's authentication time, because it may have reused an existing browser session. It
+            // reports no time if `max_age` was stripped from the authorization URL.
             let now = self.storage.now();
             let (hash, proven_at) = (token.hash(), person.proven_at.unwrap_or_default().min(now));
             self.storage

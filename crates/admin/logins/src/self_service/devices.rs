@@ -1,4 +1,5 @@
-//! The devices of a user. After single sign-on, each one gets a password of its own: today's apps know nothing else.
+//! Device management in the account portal. SSO users get a separate password for each device, because current XMPP
+//! clients support only passwords.
 
 use auth::DeviceSecret;
 use ops::prelude::*;
@@ -6,28 +7,29 @@ use storage::DeviceId;
 
 use super::{SelfService, User, provider_of};
 
-/// Longest name of a device, in characters.
+/// Maximum length of a device name.
 const NAME_CHARS_MAX: usize = 60;
 
 impl SelfService {
-    /// Logs a device out. Returns whether it knows the account's password, and so can log in again.
+    /// Logs a device out. Returns whether the device has the account password and can therefore log in again.
     ///
     /// # Errors
-    /// If the user has no such device, or the database fails.
+    /// Fails if the user has no such device, or on a database error.
     #[crate::boxed]
     pub async fn end_device(&self, user: &User, id: &str) -> Result<bool, OpsError> {
         let id = DeviceId::new(parse_id(id, "device")?);
         Ok(user.found().revoke_device(&self.services, id).await?.knows_password)
     }
 
-    /// Adds a device, and returns its password. Only hashes of it are stored.
+    /// Adds a device and returns its password, which is stored only in hashed form.
     ///
     /// # Errors
-    /// If the user has not come by single sign-on, has too many devices, or the database fails.
+    /// Fails if the user did not log in with SSO or has too many devices, or on a database error.
     #[crate::boxed]
     pub async fn add_device(&self, user: &User, name: &str) -> Result<String, OpsError> {
-        let Some(source) = provider_of(&user.session).filter(|_| self.is_in_source(user)) else {
-            return Err(OpsError::Refused(text!("your apps log in with your usual password")));
+        let backend = match provider_of(&user.session) {
+            Some(backend) if self.is_in_source(user) => backend,
+            _ => return Err(OpsError::Refused(text!("your apps log in with your usual password"))),
         };
         if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) {
             return Err(OpsError::Field(text!(
@@ -35,19 +37,21 @@ impl SelfService {
                 max = NAME_CHARS_MAX
             )));
         }
+
         let (authenticator, secret) = (&self.services.authenticator, DeviceSecret::new(&base::random::bytes()));
         authenticator
-            .add_device_password(&user.session.account, source, name, &secret, None)
+            .add_device_password(&user.session.account, backend, name, &secret, None)
             .await?;
-        tracing::info!(account = %user.jid, "a user got a password for a device");
+        tracing::info!(account = %user.jid, "issued device password");
         Ok(secret.reveal().to_owned())
     }
 
-    /// The password with which the chat page logs in after single sign-on or a hand-over. It ends with the user's login.
-    /// `name` is that of the browser in the list of devices. `None` after a login with a password.
+    /// Returns the password that the web client uses after SSO or a handover, or `None` for a password login.
+    ///
+    /// The password expires with the user's login. `name` labels the browser in the device list.
     ///
     /// # Errors
-    /// If the user has too many devices, or the database fails.
+    /// Fails if the user has too many devices, or on a database error.
     #[crate::boxed]
     pub async fn chat_password(&self, user: &User, name: &str) -> Result<Option<String>, OpsError> {
         let (session, secret) = (&user.session, user.chat_secret());
@@ -60,7 +64,7 @@ impl SelfService {
                 &secret,
                 Some(session.expires_at),
             );
-            // Another tab may have been quicker.
+            // Another tab may have won the race to add the device.
             if let Err(error) = added.await
                 && self.chat_device(user).await?.is_none()
             {
@@ -90,7 +94,7 @@ impl SelfService {
 }
 
 impl User {
-    /// It follows from the login, so a reload of the chat page adds no device.
+    /// Derives the web client's password from the login token, so that reloading the page does not add another device.
     fn chat_secret(&self) -> DeviceSecret {
         DeviceSecret::new(&self.token.chat_key())
     }

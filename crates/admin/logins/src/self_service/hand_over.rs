@@ -1,7 +1,7 @@
-//! Opens the chat page without a second login, for somebody who has just typed the password on another page.
+//! Opens the web client without a second login for a user who has just entered their password on another page.
 //!
-//! The browser gets a login at the page for users, from which the chat page's own password follows. The console has
-//! another origin and cannot set that cookie. It gives the browser a ticket, which works once.
+//! The browser receives an account portal login, from which the web client's password is derived. The admin console is
+//! on a different origin and cannot set the portal's cookie, so it issues a single-use ticket instead.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -13,14 +13,15 @@ use storage::DevicePassword;
 use super::{SelfService, User};
 use crate::Logins;
 
-/// Time for the browser to load the chat page.
+/// Long enough for the browser to load the web client.
 const TICKET_LASTS: Duration = Duration::from_mins(2);
 
-/// Makes a ticket for the own account of an administrator, for [`SelfService::redeem_ticket`]. Call it only after a
-/// recent proof of the password: a chat session can run an administrator's commands.
+/// Issues a ticket for an administrator's own account, to be passed to [`SelfService::redeem_ticket`].
+///
+/// The caller must require recent re-authentication, because a chat session can run admin commands.
 ///
 /// # Errors
-/// If the actor is not a person with an account, their console `cookie` has been revoked, or the database fails.
+/// Fails if the actor is not a user account or its console `cookie` has been revoked, or on a database error.
 #[crate::boxed]
 pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> Result<Token, OpsError> {
     let Actor::Account { jid, .. } = actor else {
@@ -44,11 +45,13 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
 }
 
 impl SelfService {
-    /// Uses a ticket up, and starts a login that opens the chat page. `None` if the ticket is used or has expired, or
-    /// if the browser's `present` login opens the chat page for this account already.
+    /// Consumes a ticket and starts a login for the web client.
+    ///
+    /// Returns `None` if the ticket is spent or expired, or if the browser's `present` login already opens the web
+    /// client for this account.
     ///
     /// # Errors
-    /// If the account is not admitted, or the database fails.
+    /// Fails if the account is not admitted, or on a database error.
     #[crate::boxed]
     pub async fn redeem_ticket(
         &self,
@@ -67,6 +70,7 @@ impl SelfService {
         if !accounts.remove_user_session(&hash).await? || has_chat {
             return Ok(None);
         }
+
         let Ok(jid) = Jid::from_parts(Some(&account.localpart), &found.domain, None) else {
             return Ok(None);
         };
@@ -79,11 +83,11 @@ impl SelfService {
             .map(Some)
     }
 
-    /// Starts a login that opens the chat page, for somebody who has just chosen this password. `None` if the account
-    /// portal is off or the password is wrong.
+    /// Starts a web client login for a user who has just chosen `password`. Returns `None` if the account portal is
+    /// disabled or the password is wrong.
     ///
     /// # Errors
-    /// If the account is not admitted, or the database fails.
+    /// Fails if the account is not admitted, or on a database error.
     #[crate::boxed]
     pub async fn hand_over(&self, address: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
         if !self.is_enabled() {

@@ -1,13 +1,12 @@
-//! What users do themselves in a browser, at the page for users. Their logins are in the database, so any node serves
-//! them.
+//! The account portal, where users manage their own accounts in a browser.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | logging in and out; the export | here |
-//! | devices, and their own passwords after single sign-on | `devices` |
-//! | opening the chat page without a second login | `hand_over` |
-//! | the password: changing it, and a link by mail if it is forgotten | `password` |
-//! | the recovery address, which receives that link | `recovery` |
+//! Portal logins are stored in the database, so any node can serve them. This module handles login, logout and data
+//! export.
+//!
+//! - `devices`: device management and per-device passwords for SSO users
+//! - `hand_over`: opening the web client without a second login
+//! - `password`: password change, and reset by email
+//! - `recovery`: the recovery address that receives reset links
 
 mod devices;
 pub(crate) mod hand_over;
@@ -40,41 +39,42 @@ pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
 pub(crate) use recovery::CONFIRMATION_MAILS;
 pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
-/// Duration of a login with a password.
+/// Lifetime of a password login.
 const PASSWORD_LOGIN_LASTS: Duration = Duration::from_hours(1);
-/// Duration of a login by single sign-on or by a hand-over. The chat page depends on it.
+/// Lifetime of a login from SSO or a handover. The web client's password expires with it.
 const SIGN_ON_LASTS: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
 
 pub(crate) const EXPORTS: Limit = Limit {
     name: "account_exports",
-    subject: "Exports of their own data by users",
+    subject: "Self-service data exports",
     unit: Unit::Count,
-    bounds: &[("account, at each server", Bound::Rate(EXPORT_RATE))],
-    excess: "The page says to try again later.",
+    bounds: &[("account, per node", Bound::Rate(EXPORT_RATE))],
+    excess: "The page asks the user to try again later.",
 };
 
-/// Settings of the page for users.
+/// Account portal settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SelfServiceSettings {
-    /// Whether there is a page at /account, on the listeners for web clients. Users manage their devices and their password
-    /// there. The chat page needs it for single sign-on, and to open without a second login.
-    #[property("http.account_portal", "Offer a page for users")]
+    /// Serves the account portal at /account on the web client listeners, where users manage their devices and
+    /// password. The web client needs the portal for single sign-on and to open without a second login.
+    #[property("http.account_portal", "Enable the account portal")]
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
-    /// Users get a link at their confirmed recovery address. Requires a mail server. Never applies to administrators.
+    /// Sends a reset link to the user's confirmed recovery address. Requires a mail server. Never applies to
+    /// administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
     #[effects(LastingAccess)]
     #[default(true)]
     pub allows_reset: bool,
-    /// Whether users may change their password, as in their chat clients.
+    /// Whether users may change their own password. The same rule applies to chat clients.
     #[default(true)]
     pub allows_password_change: bool,
 }
 
-/// The operations of the page for users.
+/// The logic behind the account portal.
 pub struct SelfService {
     services: Arc<Services>,
     settings: Arc<ArcSwap<SelfServiceSettings>>,
@@ -84,24 +84,24 @@ pub struct SelfService {
     confirmation_mails: KeyedRate<recovery::MailBudget>,
 }
 
-/// A user who is logged in.
+/// A user who is logged in to the portal.
 pub struct User {
     /// Bare JID.
     pub jid: Jid,
-    /// Token of the login.
+    /// Token that identifies this login.
     pub token: Token,
     session: Grant<UserSession>,
 }
 
-/// All that the page shows about an account.
+/// The account details shown in the portal.
 pub struct OwnAccount {
-    /// The devices, the last used first.
+    /// The user's devices, most recently used first.
     pub devices: Vec<Device>,
-    /// Whether a source of accounts has the password.
+    /// Whether an authentication backend manages the password.
     pub is_in_source: bool,
-    /// Whether the user may change the password here.
+    /// Whether the user may change their password in the portal.
     pub can_change_password: bool,
-    /// Whether the user can get a password for one device.
+    /// Whether the user can create per-device passwords.
     pub can_add_device: bool,
     /// Whether the user can set a recovery address.
     pub can_recover: bool,
@@ -110,7 +110,7 @@ pub struct OwnAccount {
 }
 
 impl SelfService {
-    /// Serves the accounts of these services.
+    /// Creates the portal service with fresh rate limiters.
     #[must_use]
     pub fn new(services: Arc<Services>, settings: Arc<ArcSwap<SelfServiceSettings>>) -> Self {
         Self {
@@ -123,19 +123,19 @@ impl SelfService {
         }
     }
 
-    /// The parts of the server.
+    /// Returns the server's shared services.
     #[must_use]
     pub fn services(&self) -> &Services {
         &self.services
     }
 
-    /// Whether the page exists.
+    /// Returns whether the account portal is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.settings.load().is_enabled
     }
 
-    /// Whether users may log in from this IP address.
+    /// Returns whether users may log in from this IP address.
     #[must_use]
     pub fn is_address_allowed(&self, from: IpAddr) -> bool {
         self.services
@@ -143,10 +143,10 @@ impl SelfService {
             .is_network_allowed(EntryPoint::PortalCookie, from)
     }
 
-    /// Checks a password, and starts a login. An address without a domain belongs to `host`.
+    /// Verifies a password and starts a login. A username without a domain is looked up on `host`.
     ///
     /// # Errors
-    /// If the login is refused. The error does not tell whether the account exists.
+    /// Fails if the login is rejected. The error does not reveal whether the account exists.
     #[crate::boxed]
     pub async fn log_in(
         &self,
@@ -157,20 +157,21 @@ impl SelfService {
     ) -> Result<Token, OpsError> {
         let (name, host) = self.split_address(host, address);
         let account = self.check_password(&host, name, password, from).await?;
-        // One text for all names: only some of them depend on the source that is away.
+        // During an outage, every username gets the same message, which hides which ones depend on the unreachable
+        // backend.
         let account = account.ok_or_else(|| match self.services.sources.has_outage(&host) {
             true => OpsError::Refused(text!(
-                "the address or the password is wrong, or your organisation's server is not responding"
+                "the chat address or password is incorrect, or your organization's server is not responding"
             )),
-            false => OpsError::Refused(text!("the address or the password is wrong")),
+            false => OpsError::Refused(text!("the chat address or password is incorrect")),
         })?;
         self.start_login(account, None).await
     }
 
-    /// Starts a login for somebody who has signed on at the provider `source`.
+    /// Starts a login for a user who has authenticated with the SSO provider `source`.
     ///
     /// # Errors
-    /// If the person is not admitted, or the database fails.
+    /// Fails if the user is not admitted, or on a database error.
     #[crate::boxed]
     pub async fn sign_on(&self, source: &str, person: &SignedOn, from: IpAddr) -> Result<Token, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::PortalSso, from)?;
@@ -182,10 +183,11 @@ impl SelfService {
         self.start_login(grant, Some(source)).await
     }
 
-    /// Finds the login with this token. `None` also if a login rule refuses it from this address.
+    /// Looks up the login for `token`. Returns `None` if there is no such login or a login rule denies it from this IP
+    /// address.
     ///
     /// # Errors
-    /// If the address is refused, or the database fails.
+    /// Fails if the IP address is denied, or on a database error.
     #[crate::boxed]
     pub async fn find(&self, token: Token, from: IpAddr) -> Result<Option<User>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::PortalCookie, from)?;
@@ -198,6 +200,7 @@ impl SelfService {
             };
             provider_of(session).is_none_or(is_offered)
         };
+
         let session = self
             .services
             .storage
@@ -215,10 +218,10 @@ impl SelfService {
         Ok(admitted.ok().map(|session| User { jid, token, session }))
     }
 
-    /// Ends a login, and the chat in the same browser.
+    /// Ends a login, along with the web client session in the same browser.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn log_out(&self, user: &User) -> Result<(), OpsError> {
         self.services
@@ -229,10 +232,10 @@ impl SelfService {
         self.end_chat(user).await
     }
 
-    /// Reads what the page shows.
+    /// Loads the account details for the portal page.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn show(&self, user: &User) -> Result<OwnAccount, OpsError> {
         let (found, is_in_source) = (user.found(), self.is_in_source(user));
@@ -251,10 +254,10 @@ impl SelfService {
         })
     }
 
-    /// The data of a user as a document of XEP-0227, without the keys of the password.
+    /// Exports the user's data as an XEP-0227 document, without SCRAM keys.
     ///
     /// # Errors
-    /// If the user has asked too often, the data is too large, or the database fails.
+    /// Fails if the user has exceeded the rate limit or the data is too large, or on a database error.
     #[crate::boxed]
     pub async fn export(&self, user: &User) -> Result<Download, OpsError> {
         let account = user.session.account.id;
@@ -284,7 +287,8 @@ impl SelfService {
             .is_some()
     }
 
-    /// Name and host in an address. A name of a source may have an `@` of its own.
+    /// Splits a login name into username and host. Backend usernames may themselves contain `@`, so only a local domain
+    /// is split off.
     fn split_address<'a>(&self, host: &str, address: &'a str) -> (&'a str, String) {
         let address = address.trim();
         let parts = address
@@ -294,7 +298,8 @@ impl SelfService {
         parts.unwrap_or_else(|| (address, host.to_owned()))
     }
 
-    /// The account with the version of its credentials; `None` if the name or the password is wrong.
+    /// Verifies a password and returns a grant with the account ID and credentials version, or `None` if the username
+    /// or password is wrong.
     async fn check_password(
         &self,
         host: &str,
@@ -318,7 +323,7 @@ impl SelfService {
                     arrival.admit(subject, (account, login.credentials_version)).await?,
                 ))
             }
-            // It would tell that the name is not one of this server's own accounts.
+            // Reporting the outage would reveal that the username is not a local account.
             Err(failure) if failure == auth::no_source_answer() => Ok(None),
             Err(failure) => match failure.condition {
                 FailureCondition::TemporaryAuthFailure
@@ -332,7 +337,7 @@ impl SelfService {
                 FailureCondition::TemporaryAuthFailure => Err(OpsError::Refused(text!(
                     "the server cannot check passwords now; try again later"
                 ))),
-                // Only the correct password gets this answer.
+                // Safe to report, because this condition is returned only for a correct password.
                 FailureCondition::AccountDisabled => Err(OpsError::Refused(text!("the account is locked"))),
                 _ => Ok(None),
             },
@@ -355,7 +360,7 @@ impl SelfService {
         {
             return Err(auth::PasswordError::OutdatedLogin.into());
         }
-        // An import must not replace the data of an account that is in use.
+        // Mark the account as used, so that an import does not replace its data.
         accounts.record_login(account.0);
         Ok(token)
     }
@@ -370,7 +375,7 @@ impl User {
     }
 }
 
-/// The provider at which the user has signed on, if any.
+/// Returns the SSO provider that authenticated the login, if any.
 fn provider_of(session: &UserSession) -> Option<&str> {
     let source = session.source.as_deref();
     source.filter(|source| *source != DevicePassword::OWN_SOURCE)

@@ -1,4 +1,4 @@
-//! The password of a user: changing it, and a link by mail if it is forgotten.
+//! Self-service password change, and password reset by email.
 
 use std::{
     net::IpAddr,
@@ -18,7 +18,7 @@ use protocol::Jid;
 
 use super::{SelfService, User};
 
-/// Time in which an account gets no second mail, unless the first link was used.
+/// Minimum interval between reset emails for one account, unless the previous link has been used.
 const RESET_PAUSE: Duration = Duration::from_mins(15);
 
 const REQUEST_RATE: Rate = Rate::per(1, 360, 10);
@@ -26,25 +26,26 @@ const MAIL_RATE: Rate = Rate::per(1, 20, 100);
 
 pub(crate) const RESET_REQUESTS: Limit = Limit {
     name: "password_reset_requests",
-    subject: "Requests for a link after a forgotten password",
+    subject: "Password reset requests",
     unit: Unit::Count,
-    bounds: &[("IP address, at each server", Bound::Rate(REQUEST_RATE))],
-    excess: "The page says to try again later.",
+    bounds: &[("IP address, per node", Bound::Rate(REQUEST_RATE))],
+    excess: "The page asks the user to try again later.",
 };
 
 pub(crate) const RESET_MAILS: Limit = Limit {
     name: "password_reset_mails",
-    subject: "Mails with such a link",
+    subject: "Password reset emails",
     unit: Unit::Count,
     bounds: &[("server", Bound::Rate(MAIL_RATE))],
-    excess: "No mail is sent, and the log says so. The page does not, because that would tell which accounts exist.",
+    excess: "The email is not sent, and a warning is logged. The page shows no error, which would reveal that the \
+         account exists.",
 };
 
 impl SelfService {
-    /// Changes the password. All logins and sessions of the account end. Returns the token of a new login.
+    /// Changes the password, which ends all of the account's logins and sessions. Returns the token for a new login.
     ///
     /// # Errors
-    /// If the present password is wrong, the new one cannot be used, or users may not change theirs.
+    /// Fails if the current password is wrong, the new one is rejected, or password changes are disabled.
     #[crate::boxed]
     pub async fn change_password(
         &self,
@@ -67,10 +68,12 @@ impl SelfService {
                 "only an administrator can change passwords here"
             )));
         }
+
         let grant = self.confirm(&user.found(), present, from).await?;
         let (_, version) = *grant;
         let is_administrator = storage.administrators().role(account.id).await?.is_some();
         authenticator.check_new_password(&account.localpart, new.reveal(), is_administrator)?;
+
         let no_device = storage::PushDevice {
             resource: "",
             client: "",
@@ -82,22 +85,22 @@ impl SelfService {
         if is_administrator && let Some(reminder) = token_reminder(&self.services.api_tokens_of(&user.jid).await?) {
             self.services.tell(user.jid.as_str(), &reminder.to_string()).await;
         }
-        tracing::info!(account = %user.jid, "a user changed their password");
+        tracing::info!(account = %user.jid, "user changed their password");
         self.start_login(grant.map(|(account, _)| (account, version)), None)
             .await
     }
 
-    /// Whether users can ask for a link by mail.
+    /// Returns whether password reset by email is available.
     #[must_use]
     pub fn offers_reset(&self) -> bool {
         let settings = self.settings.load();
         settings.allows_reset && settings.allows_password_change && !self.services.mailer.settings().server.is_empty()
     }
 
-    /// Counts a request for a link by mail. [`Self::send_reset_link`] follows.
+    /// Charges a reset request against the rate limit. Call this before [`Self::send_reset_link`].
     ///
     /// # Errors
-    /// If this IP address has asked too often.
+    /// Fails if the IP address has exceeded the limit.
     pub fn admit_reset(&self, from: IpAddr) -> Result<(), OpsError> {
         let allowed = self
             .reset_requests
@@ -105,8 +108,9 @@ impl SelfService {
         allowed.map_err(|_| OpsError::TooManyTries)
     }
 
-    /// Sends a link for a new password, if the account exists and may get one. Errors are logged. The caller must answer
-    /// without waiting: the time would tell which accounts exist.
+    /// Emails a password reset link if the account exists and is eligible. Errors are only logged.
+    ///
+    /// The caller must respond without waiting for this, because the response time would reveal which accounts exist.
     #[crate::boxed]
     pub async fn send_reset_link(&self, host: &str, address: &str, from: IpAddr) {
         let (name, host) = self.split_address(host, address);
@@ -116,16 +120,17 @@ impl SelfService {
         match self.try_reset(&jid).await {
             Ok(None) => {}
             Ok(Some(true)) => {
-                tracing::info!(account = %jid, address = %from, "a link for a forgotten password was sent");
+                tracing::info!(account = %jid, address = %from, "sent password reset link");
             }
             Ok(Some(false)) => {
-                tracing::info!(account = %jid, address = %from, "no link for a forgotten password was sent: the account has no active recovery address, may not reset its password, or has just got a link");
+                tracing::info!(account = %jid, address = %from, "password reset link not sent: the account has no active recovery address, is not eligible, or \
+                     was sent a link recently");
             }
-            Err(error) => tracing::warn!(account = %jid, %error, "could not send a link for a forgotten password"),
+            Err(error) => tracing::warn!(account = %jid, %error, "failed to send password reset link"),
         }
     }
 
-    /// Returns whether a mail was sent; `None` if there is no such account.
+    /// Returns whether an email was sent, or `None` if the account does not exist.
     async fn try_reset(&self, jid: &Jid) -> Result<Option<bool>, OpsError> {
         let storage = &self.services.storage;
         let Some(account) = find_account(storage, jid).await? else {
@@ -145,6 +150,7 @@ impl SelfService {
         let Some(to) = found.active_recovery_address(&self.services).await? else {
             return Ok(Some(false));
         };
+
         let allowed = self.reset_mails.try_spend(&(), MAIL_RATE, Instant::now(), 1);
         allowed.map_err(|_| OpsError::Refused(text!("too many password reset emails have been sent")))?;
         self.services
@@ -153,8 +159,8 @@ impl SelfService {
         Ok(Some(true))
     }
 
-    /// Checks the password of a user who is logged in: somebody else may sit at the browser. The grant has the
-    /// credential version.
+    /// Verifies a logged-in user's password, in case someone else is using their browser. The grant carries the
+    /// credentials version.
     pub(super) async fn confirm(
         &self,
         found: &FoundAccount,

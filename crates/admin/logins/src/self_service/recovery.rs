@@ -32,18 +32,18 @@ const SERVER_RATE: Rate = Rate::per(1, 10, 300);
 
 pub(crate) const CONFIRMATION_MAILS: Limit = Limit {
     name: "recovery_confirmation_mails",
-    subject: "Emails that confirm a recovery address",
+    subject: "Recovery address confirmation emails",
     unit: Unit::Count,
     bounds: &[
-        ("account, at each server", Bound::Rate(PERSON_RATE)),
-        ("recipient, at each server", Bound::Rate(PERSON_RATE)),
-        ("IP address, at each server", Bound::Rate(NETWORK_RATE)),
+        ("account, per node", Bound::Rate(PERSON_RATE)),
+        ("recipient, per node", Bound::Rate(PERSON_RATE)),
+        ("IP address, per node", Bound::Rate(NETWORK_RATE)),
         ("server", Bound::Rate(SERVER_RATE)),
     ],
-    excess: "The page says to try again later.",
+    excess: "The page asks the user to try again later.",
 };
 
-/// A bucket of [`CONFIRMATION_MAILS`].
+/// Key for one of the [`CONFIRMATION_MAILS`] rate limit buckets.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum MailBudget {
     Account(AccountId),
@@ -55,20 +55,21 @@ pub(super) enum MailBudget {
 /// Result of submitting a recovery address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressUpdate {
-    /// The address is new, and was sent a confirmation link.
+    /// The email address is new and has been sent a confirmation link.
     ConfirmationSent,
-    /// The address was confirmed earlier, and is active.
+    /// The email address was already confirmed and is active.
     Active,
     /// The account no longer has a recovery address.
     Removed,
 }
 
 impl SelfService {
-    /// Starts the confirmation of a new recovery address, or reactivates the current one. An empty address removes it.
+    /// Starts confirming a new recovery address, or reactivates the current one. An empty `address` removes the
+    /// recovery address.
     ///
     /// # Errors
-    /// If the password is wrong, the address is invalid, the account cannot use recovery, the rate limit is exceeded, or
-    /// the email cannot be sent.
+    /// Fails if the password is wrong, the email address is invalid, the account cannot use recovery, the rate limit is
+    /// exceeded, or the email cannot be sent.
     #[crate::boxed]
     pub async fn set_reset_address(
         &self,
@@ -85,7 +86,7 @@ impl SelfService {
         }
 
         if address.len() > RecoveryAddress::MAX_BYTES || !transport::mail::is_mail_address(address) {
-            return Err(OpsError::Field(text!("this is not an email address")));
+            return Err(OpsError::Field(text!("this is not a valid email address")));
         }
         self.require_recovery(&found).await?;
         let current = self
@@ -108,7 +109,7 @@ impl SelfService {
     /// Looks up a confirmation link without consuming it, because mail scanners open links.
     ///
     /// # Errors
-    /// If the link is unknown, used or expired, or the client is not admitted.
+    /// Fails if the link is unknown, used or expired, or the client is not admitted.
     #[crate::boxed]
     pub async fn pending_reset_address(
         &self,
@@ -118,10 +119,10 @@ impl SelfService {
         Ok(self.admit_confirmation(token, from).await?.1)
     }
 
-    /// Consumes a confirmation link, which makes its address the account's recovery address.
+    /// Consumes a confirmation link and activates the recovery address that it was sent to.
     ///
     /// # Errors
-    /// If the link is unknown, used or expired, the password is wrong, or the account cannot use recovery.
+    /// Fails if the link is unknown, used or expired, the password is wrong, or the account cannot use recovery.
     #[crate::boxed]
     pub async fn confirm_reset_address(&self, token: &str, password: &Password, from: IpAddr) -> Result<(), OpsError> {
         let (found, _) = self.admit_confirmation(token, from).await?;
@@ -130,7 +131,7 @@ impl SelfService {
         let hash = confirmation_hash(token)?;
         self.change_address(&found, version, RecoveryChange::Confirm(&hash))
             .await?;
-        tracing::info!(account = %found.jid, address = %from, "a user confirmed a recovery address");
+        tracing::info!(account = %found.jid, address = %from, "user confirmed a recovery address");
         Ok(())
     }
 
@@ -162,7 +163,7 @@ impl SelfService {
     }
 
     fn charge_confirmation(&self, account: AccountId, address: &str, from: IpAddr) -> Result<(), OpsError> {
-        // Narrowest first, so that refused requests do not drain the shared budgets.
+        // Charge the narrowest bucket first, so that rejected requests do not drain the shared ones.
         for (budget, rate) in [
             (MailBudget::Account(account), PERSON_RATE),
             (MailBudget::Recipient(address.to_lowercase()), PERSON_RATE),
@@ -198,17 +199,19 @@ impl SelfService {
             .mailer
             .send(&[address.to_owned()], "Confirm your recovery address", &body)
             .await;
-        // The cause names the mail server, so it is only logged.
+        // The underlying error identifies the mail server, so log it instead of showing it to the user.
         sent.map_err(|error| {
-            tracing::warn!(account = %jid, %error, "could not send a recovery address confirmation");
+            tracing::warn!(account = %jid, %error, "failed to send a recovery address confirmation");
             OpsError::Refused(text!(
                 "the email could not be sent; check the address, or try again later"
             ))
         })
     }
 
-    /// Commits a change, and notifies the address that it replaces. Each notice follows a rate-limited confirmation.
-    /// Notices have no budget of their own, which an attacker could exhaust to suppress them.
+    /// Commits a change and notifies the recovery address that it replaces.
+    ///
+    /// Notices have no rate limit, because an attacker could exhaust it to suppress them. They are still bounded, since
+    /// each one follows a rate-limited confirmation.
     async fn change_address(
         &self,
         found: &FoundAccount,
@@ -241,7 +244,7 @@ impl SelfService {
             .send(&[replaced], "Your recovery address was changed", &body)
             .await;
         if let Err(error) = sent {
-            tracing::warn!(account = %jid, %error, "could not notify the previous recovery address");
+            tracing::warn!(account = %jid, %error, "failed to notify the previous recovery address");
         }
         Ok(())
     }

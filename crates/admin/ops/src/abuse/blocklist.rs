@@ -1,4 +1,4 @@
-//! The block list of the server: JIDs and domains that it does not talk to, and exemptions.
+//! The server-wide blocklist of JIDs and domains, and its exemptions.
 
 use std::time::Duration;
 
@@ -8,56 +8,56 @@ use protocol::{Jid, jid::registrable_domain};
 
 use crate::{operation::prelude::*, properties::change_list};
 
-/// Property with more blocked domains. A configuration file can set it.
+/// Property that lists additional blocked domains. It can be pinned in the configuration file.
 const PROPERTY: &str = "s2s.blocked";
-/// Maximum number of entries. Every node reads all of them after each change.
+/// Bounds the blocklist's size, because every node reloads the whole list after each change.
 const ENTRIES_MAX: u32 = 50_000;
-/// Maximum length of a reason, in characters.
 const REASON_CHARS_MAX: usize = 500;
-/// Time that an administrator waits for the removal of what waits. The server then continues by itself. The whole
-/// request must be over after 20 seconds, and other nodes may have taken 5 of them.
+/// Maximum time a request waits for a sender's pending stanzas to be removed. Removal then continues in the background.
+///
+/// The whole request must finish within 20 seconds, of which up to 5 may already have been spent waiting for peers.
 pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) const ENTRIES: Limit = Limit {
     name: "blocklist_entries",
-    subject: "Entries of the block list",
+    subject: "Blocklist entries",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(ENTRIES_MAX as usize))],
     excess: "The administrator gets an error.",
 };
 
-/// List the blocked and the exempt addresses and domains.
+/// List blocked and exempt JIDs and domains.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListBlocklist {
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of the block list, sorted by JID.
+/// A page of the blocklist, sorted by JID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlocklistPage {
-    /// The entries.
+    /// Entries on this page.
     pub entries: Vec<BlocklistEntry>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// An entry of the block list.
+/// A blocklist entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlocklistEntry {
-    /// Bare JID, or a domain with its subdomains.
+    /// Bare JID or domain. A domain also covers its subdomains.
     pub jid: String,
-    /// Whether it is never blocked, whatever wider entries and shared lists say.
+    /// Whether this is an exemption, which overrides broader entries and shared blocklists.
     pub is_exempt: bool,
-    /// Explanation by the administrator. It may be empty.
+    /// Reason given by the administrator. May be empty.
     pub reason: String,
-    /// The administrator; null: the property `s2s.blocked` has the domain.
+    /// Administrator who added the entry. Null if it comes from the `s2s.blocked` property.
     pub added_by: Option<String>,
-    /// Time of the entry; null for the property.
+    /// When the entry was added. Null if it comes from the `s2s.blocked` property.
     pub added_at: Option<Timestamp>,
-    /// Number of refused stanzas and streams. Those of the last 10 seconds may be missing.
+    /// Number of rejected stanzas and streams. May lag by up to 10 seconds.
     pub hits: u64,
 }
 
@@ -79,7 +79,7 @@ impl Operation for ListBlocklist {
             added_at: Some(entry.added_at),
             hits: entry.hits,
         });
-        // An encrypted value is never shown: it is no list then.
+        // An encrypted value is redacted, so it reads as an empty list here.
         let property = cx.properties.get(PROPERTY).await?;
         let domains = property
             .value
@@ -119,36 +119,36 @@ impl Command for ListBlocklist {
     }
 }
 
-/// Block an address, or a domain with its subdomains, for all users and rooms. Remove what it has left.
+/// Block a JID, or a domain and its subdomains, for all users and rooms, and remove its pending stanzas.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct Block {
-    /// Address or domain, such as seller@example.org or example.org.
+    /// JID or domain, such as seller@example.org or example.org.
     pub address: String,
-    /// Explanation for other administrators, of at most 500 characters.
+    /// Note for other administrators, up to 500 characters.
     #[arg(long)]
     pub reason: Option<String>,
 }
 
-/// Result of a block.
+/// Result of blocking a JID or domain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockResult {
-    /// The JID or domain, normalised.
+    /// Normalized JID or domain.
     pub jid: String,
-    /// Number of removed messages that were not delivered yet.
+    /// Number of undelivered messages removed.
     pub messages: u64,
-    /// Number of removed held messages.
+    /// Number of held messages removed.
     pub held_messages: u64,
-    /// Number of removed contact requests.
+    /// Number of contact requests removed.
     pub contact_requests: u64,
-    /// Number of removed subscriptions to publish-subscribe nodes.
+    /// Number of PubSub subscriptions removed.
     pub subscriptions: u64,
-    /// Number of occupants that were removed from rooms.
+    /// Number of occupants removed from rooms.
     pub occupants: u64,
-    /// Number of contacts and rooms that were declared unavailable, once for each session.
+    /// Number of contacts and rooms reported as unavailable, counted once per session.
     pub presences: u64,
-    /// Number of closed connections with other servers.
+    /// Number of s2s connections closed.
     pub closed_connections: usize,
-    /// Whether the removal is over. If not, the server continues it within minutes, or after its next start.
+    /// Whether the cleanup is complete. If not, the server resumes it within minutes, or at its next start.
     pub is_finished: bool,
     /// Whether all nodes have confirmed the block.
     pub is_everywhere: bool,
@@ -179,8 +179,9 @@ impl Command for Block {
     }
 }
 
-/// Block several addresses, and search only once for what they have left. The addresses before a refused one are
-/// blocked. The result has the normalised addresses.
+/// Block several JIDs or domains with a single cleanup pass, and return them normalized.
+///
+/// Stops at the first failure. Entries added before it stay blocked.
 #[derive(Debug, Default)]
 pub struct BlockAll {
     /// Bare JIDs or domains.
@@ -218,7 +219,7 @@ impl Operation for BlockAll {
     }
 }
 
-/// Applies new entries, which the list has from this version on, and removes what waits.
+/// Enforces the entries added up to blocklist `version`: closes their connections and removes their pending stanzas.
 async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult, OpsError> {
     let (mut removed, is_everywhere) = refresh(cx, Some(version)).await?;
     let mut closed_connections = 0;
@@ -241,7 +242,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
         None => false,
     };
     let jid = jids.iter().map(Jid::as_str).collect::<Vec<_>>().join(", ");
-    tracing::info!(actor = %cx.actor, jid, ?removed, "an address was added to the block list");
+    tracing::info!(actor = %cx.actor, jid, ?removed, "blocklist entry added");
     Ok(BlockResult {
         jid,
         messages: removed.messages,
@@ -257,7 +258,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
 }
 
 impl BlockResult {
-    /// The result as a command prints it.
+    /// Formats the result as one line of CLI output.
     #[must_use]
     pub fn line(&self) -> String {
         let counts = [
@@ -272,19 +273,19 @@ impl BlockResult {
         line + if self.is_everywhere {
             ""
         } else {
-            "; a server of the cluster has not confirmed it"
+            "; not all nodes have confirmed the block"
         }
     }
 }
 
-/// Continues `line` with what a removal has done. `counts` are in the order of `NAMES`; the last ones may be missing.
+/// Appends a cleanup summary to `line`. `counts` follows the order of `NAMES`, and trailing counts may be omitted.
 pub(crate) fn describe_removal(line: String, counts: &[u64], is_finished: bool) -> String {
     const NAMES: [(&str, &str); 6] = [
-        ("waiting message", "waiting messages"),
+        ("pending message", "pending messages"),
         ("held message", "held messages"),
         ("contact request", "contact requests"),
         ("subscription", "subscriptions"),
-        ("occupant of a room", "occupants of rooms"),
+        ("room occupant", "room occupants"),
         ("connection", "connections"),
     ];
     let removed = counts.iter().zip(NAMES).filter(|(count, _)| **count > 0);
@@ -294,17 +295,17 @@ pub(crate) fn describe_removal(line: String, counts: &[u64], is_finished: bool) 
         parts.push(format!("removed {}", removed.join(", ")));
     }
     if !is_finished {
-        parts.push("the server removes the rest of what waits later".to_owned());
+        parts.push("the server will finish the cleanup later".to_owned());
     }
     parts.join("; ")
 }
 
-/// Never block an address or a domain, whatever wider entries and shared lists say.
+/// Exempt a JID or domain from broader blocklist entries and shared blocklists.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct Exempt {
-    /// Address or domain, such as seller@example.org or example.org.
+    /// JID or domain, such as seller@example.org or example.org.
     pub address: String,
-    /// Explanation for other administrators, of at most 500 characters.
+    /// Note for other administrators, up to 500 characters.
     #[arg(long)]
     pub reason: Option<String>,
 }
@@ -328,16 +329,16 @@ impl Operation for Exempt {
 
 impl Command for Exempt {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is exempt from the block list", self.address).into()
+        format!("{} is exempt from the blocklist", self.address).into()
     }
 }
 
-/// Remove an entry of the block list: a block or an exemption.
+/// Remove a block or an exemption from the blocklist.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveFromBlocklist {
-    /// Address or domain from the list.
+    /// JID or domain, as listed.
     pub address: String,
-    /// Whether only a block is removed.
+    /// Remove the entry only if it is a block.
     #[serde(skip)]
     #[arg(skip)]
     pub keeps_exemption: bool,
@@ -371,8 +372,8 @@ impl Operation for RemoveFromBlocklist {
         };
         if !is_removed && !is_in_property {
             return Err(OpsError::Field(text!(
-                "{jid} is not on the block list; if it is blocked through its domain or a shared list, exempt it \
-                 instead"
+                "{jid} is not on the blocklist; if it is blocked through its domain or a shared blocklist, exempt \
+                 it instead"
             )));
         }
         refresh(cx, None).await.map(drop)
@@ -381,29 +382,29 @@ impl Operation for RemoveFromBlocklist {
 
 impl Command for RemoveFromBlocklist {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is not on the block list any more", self.address).into()
+        format!("{} is no longer on the blocklist", self.address).into()
     }
 }
 
-/// Say whether an address is blocked, and by which entry or shared list.
+/// Check whether a JID is blocked, and by which entry or shared blocklist.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CheckBlocklist {
-    /// Address or domain.
+    /// JID or domain.
     pub address: String,
 }
 
-/// The reason why an address is blocked, or is not.
+/// Result of a blocklist lookup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockCheck {
-    /// The address, normalised.
+    /// Normalized bare JID or domain.
     pub jid: String,
-    /// Whether it is blocked.
+    /// Whether the JID is blocked.
     pub is_blocked: bool,
-    /// The entry that blocks or exempts it.
+    /// Entry that blocks or exempts the JID, if any.
     pub entry: Option<String>,
-    /// Service of the shared list that blocks it.
+    /// PubSub service of the matching shared blocklist, if any.
     pub service: Option<String>,
-    /// Node of that list.
+    /// PubSub node of the matching shared blocklist, if any.
     pub node: Option<String>,
 }
 
@@ -448,25 +449,25 @@ impl Command for CheckBlocklist {
         let jid = &check.jid;
         Printout::from(match (&check.entry, check.service.as_ref().zip(check.node.as_ref())) {
             (Some(entry), _) if check.is_blocked => format!("{jid} is blocked by the entry {entry}"),
-            (Some(entry), _) => format!("{jid} is exempt by the entry {entry}"),
-            (None, Some((service, node))) => format!("{jid} is blocked by the shared list {node} of {service}"),
+            (Some(entry), _) => format!("{jid} is exempted by the entry {entry}"),
+            (None, Some((service, node))) => format!("{jid} is blocked by the shared blocklist {node} at {service}"),
             (None, None) => format!("{jid} is not blocked"),
         })
     }
 }
 
-/// Checks and stores an entry. Returns its JID, and the new version of the list.
+/// Validates and stores an entry. Returns its JID and the new blocklist version.
 async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Result<(Jid, i64), OpsError> {
     let (jid, reason) = (parsed(address)?, reason.trim());
     require_remote(cx, &jid).await?;
     if jid.local().is_none() && is_public_suffix(jid.domain()) {
         return Err(OpsError::Field(text!(
-            "{jid} is a domain suffix shared by many different owners; enter a single domain or address"
+            "{jid} is a public suffix shared by many unrelated domains; enter a single domain or JID"
         )));
     }
     if reason.chars().count() > REASON_CHARS_MAX {
         return Err(OpsError::Field(text!(
-            "the reason can have at most {max} characters",
+            "the reason must be at most {max} characters long",
             max = REASON_CHARS_MAX
         )));
     }
@@ -474,14 +475,14 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
     let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, ENTRIES_MAX).await? else {
         ENTRIES.count_refusal();
         return Err(OpsError::Refused(text!(
-            "the block list is full ({max} entries); block whole domains instead of single addresses",
+            "the blocklist is full ({max} entries); block whole domains instead of individual JIDs",
             max = ENTRIES_MAX
         )));
     };
     Ok((jid, version))
 }
 
-/// Refuses the addresses of this server. Without a running one, every subdomain of a host may be a service.
+/// Rejects local JIDs. If the server is not running, any subdomain of a host is assumed to be a local service.
 async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
     let (domain, hosts) = (jid.domain(), cx.storage.hosts().list().await?);
     let is_host = hosts.iter().any(|host| host.domain == domain);
@@ -491,18 +492,18 @@ async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
     };
     if is_host && jid.local().is_some() {
         Err(OpsError::Field(text!(
-            "{jid} is an account of this server; lock it instead, on its page or with `hearth account lock`"
+            "{jid} is a local account; lock it instead, in the admin console or with `hearth account lock`"
         )))
     } else if is_host || is_service {
         Err(OpsError::Field(text!(
-            "{domain} belongs to this server; the block list is for addresses at other servers"
+            "{domain} is a local domain; the blocklist only applies to remote JIDs"
         )))
     } else {
         Ok(())
     }
 }
 
-/// Makes all nodes apply the list: `ServerBlocklist::refresh_everywhere`.
+/// Reloads the blocklist on every node. Returns the removal counts and whether all nodes confirmed.
 pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Removed, bool), OpsError> {
     match &cx.router {
         Some(router) => Ok(Antispam::of(router)
@@ -513,8 +514,9 @@ pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Remov
     }
 }
 
-/// Whether anybody can register subdomains of this normalised domain, as of `com` and `co.uk`. The block list refuses
-/// it: the entry would hold for all of them.
+/// Returns whether a normalized domain is a public suffix, such as `com` or `co.uk`.
+///
+/// The blocklist rejects these because the entry would cover every domain registered under the suffix.
 #[must_use]
 pub fn is_public_suffix(domain: &str) -> bool {
     let is_ipv6 = domain.starts_with('[');
@@ -539,12 +541,12 @@ pub(super) fn parsed(address: &str) -> Result<Jid, OpsError> {
 
 fn no_address(address: &str) -> OpsError {
     OpsError::Field(text!(
-        "{address} is neither an address such as name@example.org nor a domain",
+        "{address} is not a valid JID (such as name@example.org) or domain",
         address = i18n::quoted(address)
     ))
 }
 
-/// The normal form of a domain in the property, which has it as it was typed.
+/// Normalizes a domain from `s2s.blocked`, which stores domains as they were typed.
 fn normalised(domain: &str) -> String {
     parsed(domain).map_or_else(|_| domain.to_owned(), |jid| jid.to_string())
 }

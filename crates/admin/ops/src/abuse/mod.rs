@@ -1,4 +1,4 @@
-//! Operations against spam and abuse: the block list of the server, senders that stand out, and reports by users.
+//! Anti-abuse operations: the server-wide blocklist, sender statistics and user reports.
 
 mod blocklist;
 mod reports;

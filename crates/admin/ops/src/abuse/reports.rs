@@ -1,41 +1,41 @@
-//! Reports of spam and abuse by users (XEP-0377).
+//! Spam and abuse reports from users (XEP-0377).
 
 use storage::{LogId, SentReport};
 
 use crate::{Role, operation::prelude::*};
 
-/// List the reports, latest first. An administrator of one host sees those of its users.
+/// List abuse reports, newest first. Host administrators see only their own users' reports.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListReports {
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of reports, latest first.
+/// A page of reports, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReportPage {
-    /// The reports.
+    /// Reports on this page.
     pub reports: Vec<Report>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A user's report of spam or abuse. The user has blocked the address.
+/// A spam or abuse report, filed by a user when blocking a JID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Report {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Report ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
-    /// Time of the report.
+    /// When the report was filed.
     pub at: Timestamp,
-    /// The account that sent it.
+    /// Bare JID of the reporting account.
     pub reporter: String,
-    /// The reported address.
+    /// Reported JID.
     pub jid: String,
     /// `spam`, `abuse`, or a URN for another reason.
     pub reason: String,
-    /// Explanation by the reporter. It may be empty.
+    /// The reporter's comment. May be empty.
     pub text: String,
 }
 
@@ -85,10 +85,10 @@ impl Command for ListReports {
     }
 }
 
-/// Delete a report that needs no attention any more.
+/// Delete a report that no longer needs attention.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DismissReport {
-    /// ID from the list.
+    /// Report ID, as listed.
     #[arg(value_name = "ID")]
     pub report: String,
 }
@@ -104,7 +104,7 @@ impl Operation for DismissReport {
         let reported = self.find(cx).await.map(|sent| sent.report.jid);
         Some(
             Entry::of(reported.unwrap_or_default())
-                .logged(|actor, _, reported| tracing::info!(%actor, reported, "a report was dismissed")),
+                .logged(|actor, _, reported| tracing::info!(%actor, reported, "report dismissed")),
         )
     }
 
@@ -116,12 +116,12 @@ impl Operation for DismissReport {
 
 impl Command for DismissReport {
     fn print(&self, (): &()) -> Printout {
-        "the report is deleted".into()
+        "report deleted".into()
     }
 }
 
 impl DismissReport {
-    /// Finds the report, if the actor may access the host of its sender.
+    /// Looks up the report. Reports from hosts that the actor cannot access are treated as not found.
     async fn find(&self, cx: Call<'_>) -> Result<SentReport, OpsError> {
         let sent = cx
             .storage

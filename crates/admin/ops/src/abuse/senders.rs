@@ -1,4 +1,4 @@
-//! Senders that write to strangers or hit limits, and the warnings about them.
+//! Statistics and warnings about senders that message strangers or hit limits.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use protocol::{Jid, jid::registrable_domain};
 
 use crate::{Role, Services, cluster::NodeNames, lookup::find_account, operation::prelude::*, server::Finding};
 
-/// Maximum number of warnings about senders. The list has the others.
+/// Maximum number of sender warnings. Further senders appear only in the sender list.
 const WARNINGS_MAX: usize = 10;
 
-/// List who has written to strangers or hit limits in the last 30 to 60 minutes, the worst sender first.
+/// List senders that messaged strangers or hit limits in the last 30 to 60 minutes, most suspicious first.
 ///
-/// An administrator of one host sees its accounts.
+/// Host administrators see only their own host's accounts.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSenders {}
 
-/// Senders of the last 30 to 60 minutes.
+/// Sender statistics for the last 30 to 60 minutes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SenderList {
-    /// The senders, the worst first. At most 300.
+    /// Up to 300 senders, most suspicious first.
     pub senders: Vec<Sender>,
-    /// Whether all nodes have answered.
+    /// Whether all nodes responded.
     pub is_complete: bool,
     /// IDs of the nodes that did not respond.
     #[serde(default)]
@@ -31,34 +31,35 @@ pub struct SenderList {
     pub node_names: NodeNames,
 }
 
-/// Counts of a sender, summed over all nodes.
+/// Statistics for one sender, summed over all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Sender {
-    /// Bare JID of a local account, host of guests, domain of a local service, or a remote domain with its subdomains.
+    /// A local account's bare JID, a host (for its guests), a local service's domain, or a remote domain including its
+    /// subdomains.
     pub origin: String,
-    /// Whether it is a remote domain.
+    /// Whether the sender is a remote domain.
     pub is_remote: bool,
-    /// Stanzas of all kinds to strangers.
+    /// Number of stanzas of any kind sent to strangers.
     pub stanzas: u64,
-    /// Messages among them.
+    /// Number of messages sent to strangers.
     pub messages: u64,
-    /// Contact requests among them.
+    /// Number of contact requests sent to strangers.
     pub requests: u64,
-    /// Estimated number of different strangers that got these messages and requests.
+    /// Estimated number of distinct strangers who received these messages and requests.
     pub strangers: u64,
-    /// Times that it has hit each limit, by the name of the limit.
+    /// Number of times the sender hit each limit, keyed by limit name.
     pub limits: BTreeMap<String, u64>,
-    /// The one address of a remote domain that causes most of its counts.
+    /// For a remote domain, the JID responsible for most of its activity, if any.
     pub main_address: Option<String>,
-    /// Whether the domain is blocked, or the account is locked or gone.
+    /// Whether the domain is blocked, or the account is locked or deleted.
     pub is_stopped: bool,
-    /// The warning about it.
+    /// Active warning about this sender, if any.
     #[schema(value_type = Option<String>)]
     pub warning: Option<Text>,
-    /// Whether it is a local account.
+    /// Whether the sender is a local account.
     #[serde(skip)]
     pub is_account: bool,
-    /// Whether it stands for all guests of a host.
+    /// Whether this entry aggregates all guests of a host.
     #[serde(skip)]
     pub is_guests: bool,
 }
@@ -131,10 +132,12 @@ fn row(sender: &Sender) -> [String; 8] {
 }
 
 impl Services {
-    /// Warnings about the worst senders that are not stopped. They have no numbers, so that they can be dismissed.
+    /// Returns warnings about the most suspicious senders that are not yet blocked or locked.
+    ///
+    /// The messages omit counts, so their text is stable and they can be dismissed.
     ///
     /// # Errors
-    /// If no server runs, or the database fails.
+    /// Fails if the server is not running, or on a database error.
     #[crate::boxed]
     pub async fn sender_findings(&self) -> Result<Vec<Finding>, OpsError> {
         let mut findings = Vec::new();
@@ -167,17 +170,19 @@ impl Sender {
         };
         let is_calmed = is_stopped || counts.main_address().is_some_and(is_blocked);
         let origin = &counts.origin;
-        let warning = counts
-            .suspicion()
-            .filter(|_| !is_calmed)
-            .map(|suspicion| match suspicion {
-                Suspicion::ManyStrangers => text!("{origin} is messaging many strangers"),
-                Suspicion::ManyMessages => text!("{origin} is sending a large number of messages to strangers"),
-                Suspicion::Excesses => text!("{origin} keeps hitting limits"),
-            });
+        let (suspicion, main_address) = if is_calmed {
+            (None, None)
+        } else {
+            (counts.suspicion(), counts.main_address().map(str::to_owned))
+        };
+        let warning = suspicion.map(|suspicion| match suspicion {
+            Suspicion::ManyStrangers => text!("{origin} is messaging many strangers"),
+            Suspicion::ManyMessages => text!("{origin} is sending a large number of messages to strangers"),
+            Suspicion::Excesses => text!("{origin} keeps hitting limits"),
+        });
         Ok(Self {
             strangers: counts.strangers(),
-            main_address: counts.main_address().filter(|_| !is_calmed).map(str::to_owned),
+            main_address,
             warning,
             is_stopped,
             is_remote: counts.kind == SenderKind::Domain,
@@ -193,7 +198,7 @@ impl Sender {
 }
 
 impl SenderList {
-    /// Stanzas to strangers, and times that a limit was hit, of a remote domain together with its related domains.
+    /// Returns `(stanzas to strangers, limit hits)` for the registrable domain that `domain` belongs to.
     #[must_use]
     pub fn of_domain(&self, domain: &str) -> (u64, u64) {
         let origin = registrable_domain(domain);

@@ -1,4 +1,4 @@
-//! Shared block lists (RTBL) that the server follows.
+//! Subscriptions to shared real-time blocklists (RTBL).
 
 use std::time::Duration;
 
@@ -9,52 +9,51 @@ use storage::SharedListState;
 use super::blocklist::{parsed, refresh};
 use crate::{lookup::prepared, operation::prelude::*};
 
-/// Node at which services usually have their list.
+/// PubSub node on which services conventionally publish their blocklist.
 pub const DEFAULT_LIST_NODE: &str = "muc_bans_sha256";
-/// Maximum number of lists. Each stanza of another server is looked up in all of them.
+/// Bounds the number of lists, because every stanza from a remote server is checked against all of them.
 const LISTS_MAX: u32 = 16;
-/// Time for which the answer to an unsubscription is awaited.
 const UNSUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const LISTS: Limit = Limit {
     name: "blocklist_shared_lists",
-    subject: "Shared block lists that the server follows",
+    subject: "Shared blocklists that the server follows",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(LISTS_MAX as usize))],
     excess: "The administrator gets an error.",
 };
 
-/// List the shared lists that the server follows, with their states.
+/// List the shared blocklists that the server follows, and their status.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSharedBlocklists {}
 
-/// The shared block lists that the server follows.
+/// The shared blocklists that the server follows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SharedBlocklists {
-    /// The lists, the oldest first.
+    /// Shared blocklists, oldest first.
     pub lists: Vec<SharedBlocklist>,
 }
 
-/// A shared block list (RTBL).
+/// A shared blocklist (RTBL).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SharedBlocklist {
-    /// JID of the publish-subscribe service.
+    /// JID of the PubSub service.
     pub service: String,
-    /// Node that has the list.
+    /// PubSub node that holds the list.
     pub node: String,
-    /// Host of this server that subscribes.
+    /// Local host that subscribes to the list.
     pub host: String,
     /// Number of entries.
     pub entries: u64,
-    /// Number of refused stanzas and streams.
+    /// Number of rejected stanzas and streams.
     pub hits: u64,
     /// `new`, `current`, `unsubscribed`, `incomplete`, `too-long`, `failed` or `deleted`.
     #[schema(value_type = String)]
     pub state: SharedListState,
-    /// The state as a sentence, with the error if there was one.
+    /// Human-readable status, including any error.
     #[schema(value_type = String)]
     pub message: Text,
-    /// Time at which the list was last fetched.
+    /// When the list was last fetched.
     pub fetched_at: Option<Timestamp>,
 }
 
@@ -89,16 +88,16 @@ impl Command for ListSharedBlocklists {
     }
 }
 
-/// Follow a shared list (RTBL), or fetch it again now.
+/// Follow a shared blocklist (RTBL), or refetch it now.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct FollowBlocklist {
-    /// Address of the publish-subscribe service that has the list.
+    /// JID of the PubSub service that publishes the list.
     pub service: String,
-    /// Node of the list at that service.
+    /// PubSub node that holds the list.
     #[serde(rename = "name")]
     #[arg(default_value = DEFAULT_LIST_NODE)]
     pub node: String,
-    /// Host that subscribes to the list; by default the oldest one.
+    /// Host to subscribe from. Defaults to the oldest host.
     #[arg(long)]
     pub host: Option<String>,
 }
@@ -121,7 +120,7 @@ impl Operation for FollowBlocklist {
         );
         if self.node.is_empty() {
             return Err(OpsError::Field(text!(
-                "a shared list needs the name of its node, such as {node}",
+                "a shared blocklist requires a PubSub node name, such as {node}",
                 node = DEFAULT_LIST_NODE
             )));
         }
@@ -133,7 +132,7 @@ impl Operation for FollowBlocklist {
         {
             LISTS.count_refusal();
             return Err(OpsError::Refused(text!(
-                "the server follows {max} shared lists already; remove one of them",
+                "the server already follows {max} shared blocklists; remove one first",
                 max = LISTS_MAX
             )));
         }
@@ -143,16 +142,16 @@ impl Operation for FollowBlocklist {
 
 impl Command for FollowBlocklist {
     fn print(&self, (): &()) -> Printout {
-        "the server follows the list; `hearth blocklist shared` shows its state".into()
+        "now following the list; run `hearth blocklist shared` to see its status".into()
     }
 }
 
-/// Stop following a shared list. Its entries block nobody any more.
+/// Stop following a shared blocklist and enforcing its entries.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct UnfollowBlocklist {
-    /// Address of the publish-subscribe service that has the list.
+    /// JID of the PubSub service that publishes the list.
     pub service: String,
-    /// Node of the list at that service.
+    /// PubSub node that holds the list.
     #[serde(rename = "name")]
     #[arg(default_value = DEFAULT_LIST_NODE)]
     pub node: String,
@@ -174,7 +173,7 @@ impl Operation for UnfollowBlocklist {
         let mut lists = blocklist.shared_lists().await?.into_iter();
         let Some(list) = lists.find(|list| list.service == service.as_str() && list.node == self.node) else {
             return Err(OpsError::Field(text!(
-                "the server does not follow this list of {service}"
+                "the server does not follow this list at {service}"
             )));
         };
         blocklist.unfollow(list.id).await?;
@@ -189,7 +188,7 @@ impl Command for UnfollowBlocklist {
     }
 }
 
-/// The enabled host with this domain, or the oldest one.
+/// Returns the enabled host named `domain`, or the oldest enabled host if `domain` is empty.
 async fn subscriber(cx: Call<'_>, domain: &str) -> Result<String, OpsError> {
     let wanted = (!domain.is_empty()).then(|| prepared(domain)).transpose()?;
     let mut hosts = cx.storage.hosts().list().await?;
@@ -205,7 +204,7 @@ async fn subscriber(cx: Call<'_>, domain: &str) -> Result<String, OpsError> {
     })
 }
 
-/// XEP-0060 §6.2. The answer does not matter: notifications of a list that is not followed have no effect.
+/// Sends a best-effort unsubscribe request (XEP-0060 §6.2). Any further notifications for the list are ignored anyway.
 fn unsubscribe(cx: Call<'_>, service: Jid, list: &storage::SharedBlocklist) {
     let (Some(router), Ok(host)) = (cx.router.clone(), list.host.parse::<Jid>()) else {
         return;
@@ -225,14 +224,13 @@ impl From<storage::SharedBlocklist> for SharedBlocklist {
             SharedListState::New => text!("the list is being fetched"),
             SharedListState::Current => text!("the list is up to date"),
             SharedListState::Unsubscribed => {
-                text!("the list is fetched once an hour, because the service sends no changes ({detail})")
+                text!("the list is polled hourly because the service does not push updates ({detail})")
             }
-            SharedListState::Incomplete => text!("the service has sent only a part of the list"),
-            SharedListState::TooLong => text!("the list is too long, so only a part of it is used"),
+            SharedListState::Incomplete => text!("the service returned only part of the list"),
+            SharedListState::TooLong => text!("the list is too long and was truncated"),
             SharedListState::Failed => {
                 text!(
-                    "the list cannot be fetched ({detail}); existing entries are kept, and the server will try \
-                     again"
+                    "failed to fetch the list ({detail}); existing entries are kept, and the server will retry"
                 )
             }
             SharedListState::Deleted => text!("the service has deleted the list"),

@@ -20,7 +20,7 @@ pub enum RoleName {
     Owner,
     /// All operations on one host.
     Host,
-    /// Read access to everything, no changes.
+    /// Read-only access to everything.
     ReadOnly,
 }
 
@@ -31,24 +31,24 @@ pub struct ListAdministrators {}
 /// All administrators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdministratorList {
-    /// The administrators, by address.
+    /// Administrators, sorted by JID.
     pub administrators: Vec<Administrator>,
 }
 
-/// An administrator.
+/// An account with an administrator role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Administrator {
     /// Bare JID.
     pub jid: String,
-    /// The role.
+    /// The administrator's role.
     pub role: RoleName,
-    /// The host, for the role `host`.
+    /// Host that the administrator manages, if the role is `host`.
     pub host: Option<String>,
-    /// Time when it got the role.
+    /// When the role was granted.
     pub granted_at: Timestamp,
-    /// Administrator, token or program that granted the role.
+    /// Administrator, token or process that granted the role.
     pub granted_by: String,
-    /// Whether the console asks for a second factor at login.
+    /// Whether two-factor authentication is enabled for console logins.
     pub has_second_factor: bool,
 }
 
@@ -99,7 +99,7 @@ impl Command for ListAdministrators {
     }
 }
 
-/// Show the role of an account. There is none if it is not an administrator.
+/// Show an account's role, or `None` if it is not an administrator.
 #[derive(Debug, Default)]
 pub struct ShowRole {
     /// Bare JID of the account.
@@ -121,13 +121,13 @@ impl Operation for ShowRole {
 /// Make an account an administrator, or change its role.
 #[derive(Debug, Serialize, Deserialize, ToSchema, Args)]
 pub struct GrantRole {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
-    /// Role of the administrator.
+    /// Role to grant.
     #[arg(long)]
     pub role: RoleName,
-    /// Host of an administrator with the role `host`.
+    /// Host to manage. Required for the `host` role.
     #[arg(long, required_if_eq("role", "host"))]
     pub host: Option<String>,
 }
@@ -166,12 +166,12 @@ impl Operation for GrantRole {
                 .await?,
             &self.jid,
         )?;
-        tracing::info!(actor = %cx.actor, account = self.jid, %role, "a role was granted");
+        tracing::info!(actor = %cx.actor, account = self.jid, %role, "role granted");
         Ok(())
     }
 }
 
-/// The refusal to grant a role to an account that was imported with a weak password.
+/// Returns the error for granting a role to an account that was imported with a weak password.
 pub fn weak_password() -> OpsError {
     OpsError::Refused(text!(
         "the imported password is too weak for an administrator: replace it with hearth account password, \
@@ -189,18 +189,18 @@ impl Command for GrantRole {
     }
 }
 
-/// Remove the administrator role from an account. Its console logins, API tokens and password links end.
+/// Remove an account's administrator role and revoke its console logins, API tokens and password reset links.
 ///
-/// If it has set up invitations, webhooks or hooks, the request is refused until you choose to transfer or end them.
+/// If the administrator created invitations, webhooks or hooks, you must choose whether to transfer or end them.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeRole {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
-    /// Owner who takes over its invitations, webhooks and hooks.
+    /// Owner to transfer the administrator's invitations, webhooks and hooks to.
     #[arg(long, value_name = "ACCOUNT", conflicts_with = "end")]
     pub transfer_to: Option<String>,
-    /// Revoke its invitations, and disable its webhooks and hooks.
+    /// Revoke the administrator's invitations, and disable their webhooks and hooks.
     #[serde(default)]
     #[arg(long)]
     pub end: bool,
@@ -217,7 +217,7 @@ impl Operation for RevokeRole {
         Some(
             Entry::of(&self.jid)
                 .before(role_before(cx, &self.jid).await)
-                .logged(|actor, _, account| tracing::info!(%actor, account, "a role was revoked")),
+                .logged(|actor, _, account| tracing::info!(%actor, account, "role revoked")),
         )
     }
 
@@ -255,11 +255,12 @@ impl Command for RevokeRole {
 }
 
 impl Services {
-    /// Returns the account of a chat session as an actor with its present role; none if it has no role, or one that needs
-    /// single sign-on.
+    /// Returns the actor for an XMPP session, using the account's current role.
+    ///
+    /// Returns `None` if the account is not an administrator or its role requires single sign-on.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn administrator(&self, jid: &Jid, address: IpAddr) -> Result<Option<Actor>, OpsError> {
         let account = match account_id(&self.storage, jid.bare_str()).await {
@@ -299,7 +300,7 @@ pub async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, O
     Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
 }
 
-/// Present role, for the audit log; none if it cannot be read.
+/// Describes the account's current role for the audit log, or returns `None` if the lookup fails.
 async fn role_before(cx: Call<'_>, address: &str) -> Option<String> {
     let account = account_id(&cx.storage, address).await.ok()?;
     let role = cx.storage.administrators().role(account).await.ok()?;
@@ -324,7 +325,7 @@ pub(super) async fn stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Ro
     Ok(match role {
         Role::Owner => storage::Role::Owner,
         Role::Host(domain) => storage::Role::Host(cx.host(domain).await?),
-        // No request can name the last two.
+        // A request cannot specify `GroupAdmin`, `User` or `Program`.
         Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => storage::Role::ReadOnly,
     })
 }
@@ -336,12 +337,12 @@ impl RoleName {
         match role {
             Role::Owner => (Self::Owner, None),
             Role::Host(domain) => (Self::Host, Some(domain.clone())),
-            // No token and no administrator in the list has one of the last two roles.
+            // Listed tokens and administrators never have the `GroupAdmin` or `User` role.
             Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => (Self::ReadOnly, None),
         }
     }
 
-    /// The role with this name. `host` counts only for the role of one host.
+    /// Converts the name to a role. `host` is ignored unless this is the host role.
     #[must_use]
     pub fn on(self, host: Option<&str>) -> Role {
         match self {
@@ -351,15 +352,15 @@ impl RoleName {
         }
     }
 
-    /// The error for the flags `--role` and `--host` of a command, if they do not fit together.
+    /// Returns a usage error if the `--role` and `--host` flags are inconsistent.
     #[must_use]
     pub fn wrong_flags(self, host: Option<&str>) -> Option<&'static str> {
         self.with(host)
             .err()
-            .map(|_| "--host goes with --role host, and only with it")
+            .map(|_| "--host is required with --role host, and not allowed otherwise")
     }
 
-    /// Like [`RoleName::on`], for a request: the role of one host needs a host, and no other role has one.
+    /// Like [`RoleName::on`], but fails unless `host` is present for the host role and absent for all others.
     pub(super) fn with(self, host: Option<&str>) -> Result<Role, OpsError> {
         if (self == Self::Host) != host.is_some() {
             return Err(OpsError::invalid(
@@ -372,7 +373,7 @@ impl RoleName {
 }
 
 impl fmt::Display for RoleName {
-    /// The name in JSON.
+    /// Writes the same name that is used in JSON.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }

@@ -8,48 +8,48 @@ use transport::Network;
 
 use crate::Actor;
 
-/// Settings of the console.
+/// Admin console properties.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ConsoleSettings {
-    /// Only time without activity counts. A login always ends after 12 hours.
-    #[property("console.idle_timeout_secs", "Administrators are logged out after", range = 60..=43_200)]
+    /// Administrators are logged out after this period of inactivity. A login always expires after 12 hours.
+    #[property("console.idle_timeout_secs", "Console idle timeout", range = 60..=43_200)]
     #[effects(LastingAccess)]
     #[default(Duration::from_secs(900))]
     pub idle_timeout: Duration,
-    /// Critical actions include granting rights and deleting. After this time, the console asks again for the password,
-    /// and for a code if a second factor is set up. 0: ask every time.
-    #[property("console.reauth_interval_secs", "Critical actions need the password again after", range = 0..=43_200)]
+    /// After this time, critical actions such as granting roles or deleting data require the password again, plus a
+    /// code if two-factor authentication is enabled. 0: ask every time.
+    #[property("console.reauth_interval_secs", "Re-authentication interval for critical actions", range = 0..=43_200)]
     #[effects(LastingAccess, FullControl)]
     #[default(Duration::from_secs(600))]
     pub proof_lasts: Duration,
-    /// If required, administrators without a second factor must set one up before they can continue in the console.
-    #[property("console.second_factor", "Second factor for administrators")]
+    /// If required, administrators must set up two-factor authentication (2FA) before they can use the console.
+    #[property("console.second_factor", "Two-factor authentication for administrators")]
     #[effects(LastingAccess, FullControl)]
     #[default(SecondFactorRule::Optional)]
     pub second_factor: SecondFactorRule,
     /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
     /// list the proxy in http.proxies.
-    #[property("console.allowed", "Networks that may use the console", list = Network::CHECK)]
+    #[property("console.allowed", "Networks allowed to access the console", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub allowed: Vec<Network>,
-    /// For example, the name of a proxy in front of the console. The console's addresses, this server's name, its
-    /// domains and the names in its certificate are always allowed.
-    #[property("console.hosts", "Additional host names for the console", list = HOST_NAMES)]
+    /// For example, the hostname of a reverse proxy. The console's IP addresses, this node's name, the server's domains
+    /// and the names in its certificate are always allowed.
+    #[property("console.hosts", "Additional hostnames for the console", list = HOST_NAMES)]
     #[effects(LastingAccess)]
     pub hosts: Vec<String>,
-    /// Serious warnings, such as a failed server or backup, go to all administrators who can see the whole server.
+    /// Serious warnings, such as a failed node or backup, are sent to all administrators with server-wide access.
     #[property("console.warning_messages", "Send serious warnings as chat messages")]
     #[effects(none)]
     #[default(true)]
     pub sends_warnings: bool,
 }
 
-/// Rule for second factors.
+/// Two-factor authentication policy for administrators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecondFactorRule {
     /// Each administrator decides.
     Optional,
-    /// Every administrator needs one, and must set it up before anything else.
+    /// Every administrator must enroll before using the console.
     Required,
 }
 
@@ -60,20 +60,20 @@ impl Choice for SecondFactorRule {
     ];
 }
 
-/// Validates a host name in a property.
+/// Validates a hostname in a property value.
 pub const HOST_NAMES: Check = Check {
-    allowed: StaticText("host names without a port, such as \"console.example.org\""),
+    allowed: StaticText("hostnames without a port, such as \"console.example.org\""),
     is_allowed: |text| {
         let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         (1..=253).contains(&text.len()) && text.bytes().all(is_name_byte)
     },
 };
 
-/// Property with the allowed networks.
+/// Name of the property that lists the allowed networks.
 const ALLOWED: &str = "console.allowed";
 
 impl ConsoleSettings {
-    /// Whether this IP address may use the console and the API. Addresses of this machine always may.
+    /// Returns whether an IP address may access the console and the API. Loopback addresses are always allowed.
     #[must_use]
     pub fn is_address_allowed(&self, from: IpAddr) -> bool {
         is_allowed(&self.allowed, from)
@@ -88,8 +88,7 @@ fn is_allowed(allowed: &[Network], from: IpAddr) -> bool {
     networks.allows(EntryPoint::ConsoleCookie, from)
 }
 
-/// Checks whether a change of `console.allowed` would lock out the actor who makes it. Returns the actor's address in
-/// that case.
+/// Returns the actor's IP address if this change to `console.allowed` would lock them out.
 pub(crate) fn address_blocked(actor: &Actor, property: &str, value: &Value) -> Option<IpAddr> {
     let (from, Value::List(texts)) = (actor.address()?, value) else {
         return None;

@@ -1,4 +1,6 @@
-//! What administrators have set up under their own authority. [`storage::GrantKind::after`] decides when it ends.
+//! Grants: the tokens, links, webhooks and hooks that derive their permissions from the administrator who created them.
+//!
+//! [`storage::GrantKind::after`] decides when a grant is revoked.
 
 use protocol::Jid;
 use storage::{AccountId, ChildGrant, GrantKind, Parent};
@@ -6,31 +8,31 @@ use storage::{AccountId, ChildGrant, GrantKind, Parent};
 use super::administrators::{account_id, stored_role};
 use crate::{Role, operation::prelude::*};
 
-/// Number of grants that a refusal names.
+/// Maximum number of grants listed in an error message.
 const NAMED_MAX: usize = 20;
 
-/// List the API tokens, links, webhooks and hooks that an administrator has set up.
+/// List the API tokens, links, webhooks and hooks that an administrator created.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListGrants {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
-/// Everything that an administrator has set up.
+/// All grants created by an administrator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GrantList {
-    /// The entries, by kind.
+    /// Grants, grouped by kind.
     pub grants: Vec<GrantInfo>,
 }
 
-/// Something that an administrator has set up.
+/// An API token, link, webhook or hook created by an administrator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GrantInfo {
-    /// Its kind, with its name or ID.
+    /// The grant's kind and its name or ID.
     #[schema(value_type = String)]
     pub description: Text,
-    /// Whether another owner can take it over. Otherwise it ends with the role.
+    /// Whether the grant can be transferred to another owner. If not, it is revoked along with the role.
     pub is_transferable: bool,
 }
 
@@ -63,7 +65,7 @@ impl GrantInfo {
         let name = grant.name.as_str();
         let description = match grant.kind {
             GrantKind::ApiToken | GrantKind::ScopedToken => text!("API token {name}"),
-            GrantKind::IssuedPasswordLink => text!("password link {name}"),
+            GrantKind::IssuedPasswordLink => text!("password reset link {name}"),
             GrantKind::Invitation => text!("invitation {name}"),
             GrantKind::Webhook => text!("webhook {name}"),
             GrantKind::Hook => text!("hook {name}"),
@@ -77,7 +79,7 @@ impl GrantInfo {
     }
 }
 
-/// Refuses to remove an administrator until somebody decides about what they have set up.
+/// Fails if the administrator has transferable grants, which the caller must explicitly transfer or end.
 pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> Result<(), OpsError> {
     let grants = cx
         .call(ListGrants {
@@ -98,12 +100,12 @@ pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> 
         names.push("…".to_owned());
     }
     Err(OpsError::Refused(text!(
-        "{account} has set up {list}: transfer or end them (CLI: --transfer-to or --end; REST: transfer_to or end)",
+        "{account} created {list}: transfer or end them (CLI: --transfer-to or --end; REST: transfer_to or end)",
         list = names.join(", ")
     )))
 }
 
-/// Finds the owner who takes over from `leaver`.
+/// Looks up and validates the owner who will inherit the grants of `leaver`.
 pub(super) async fn successor(cx: Call<'_>, address: &str, leaver: AccountId) -> Result<AccountId, OpsError> {
     let account = cx.account(address).await?.account;
     let role = cx.storage.administrators().role(account.id).await?;
@@ -115,7 +117,7 @@ pub(super) async fn successor(cx: Call<'_>, address: &str, leaver: AccountId) ->
     Ok(account.id)
 }
 
-/// A sentence that names the API tokens that outlast a password change, if there are any.
+/// Returns a notice listing the API tokens that survive a password change, or `None` if there are none.
 pub fn token_reminder(names: &[String]) -> Option<Text> {
     if names.is_empty() {
         return None;
@@ -127,7 +129,7 @@ pub fn token_reminder(names: &[String]) -> Option<Text> {
 }
 
 impl Call<'_> {
-    /// The authority of the actor, which the grants that this operation creates end with.
+    /// Returns the parent to record on grants that this call creates. Revoking the parent also revokes those grants.
     pub(crate) async fn parent(self) -> Result<Parent, OpsError> {
         let (jid, token) = match self.actor {
             Actor::Local { .. } => return Ok(Parent::SERVER),
@@ -148,7 +150,7 @@ impl Call<'_> {
 }
 
 impl Services {
-    /// Names of the account's unexpired API tokens.
+    /// Returns the names of the account's unexpired API tokens.
     pub async fn api_tokens_of(&self, account: &Jid) -> Result<Vec<String>, OpsError> {
         let mut tokens = self.storage.api_tokens().list().await?;
         tokens.retain(|token| {

@@ -1,4 +1,4 @@
-//! Addresses that are blocked or delayed after failed logins, and letting them in again.
+//! Listing and clearing lockouts: IP addresses that are blocked or throttled after failed logins.
 
 use std::{collections::HashMap, net::IpAddr};
 
@@ -8,60 +8,60 @@ use storage::{AccountId, HostId};
 
 use crate::operation::prelude::*;
 
-/// Upper limit for the addresses in a list.
+/// Maximum number of IP addresses listed.
 const LISTED_MAX: usize = 500;
-/// Upper limit for the accounts whose names are read for a list.
+/// Maximum number of account IDs resolved to JIDs per listing.
 const NAMES_MAX: usize = 100;
 
-/// List addresses that are blocked, or whose logins to an account are delayed.
+/// List IP addresses that are blocked or throttled after failed logins.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListLockouts {}
 
-/// Addresses with limits after failed logins.
+/// IP addresses that are blocked or throttled after failed logins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LockoutList {
-    /// The addresses, at most 500.
+    /// Up to 500 lockouts.
     pub lockouts: Vec<Lockout>,
-    /// Number of all addresses.
+    /// Total number of lockouts, including those not listed.
     pub total: usize,
 }
 
-/// An address with limits after failed logins.
+/// An IP address that is blocked or throttled after failed logins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Lockout {
     /// An IPv4 address, or an IPv6 network.
     #[schema(example = "2001:db8::/64")]
     pub address: String,
-    /// Kind of the logins from this address.
+    /// Login type that the lockout applies to.
     pub login: LockoutKind,
-    /// Whether the address is blocked, except for accounts that have logged in from there before.
+    /// Whether the IP address is blocked. Accounts that have logged in from it before are exempt.
     pub is_blocked: bool,
-    /// Number of different accounts with failed logins. They may not exist.
+    /// Number of distinct accounts with failed logins, including nonexistent ones.
     pub accounts: u32,
-    /// Accounts with many different wrong passwords. Logins to them from this address are delayed or blocked.
+    /// Accounts targeted by password guessing. Logins to them from this IP address are delayed or blocked.
     pub guessed: Vec<GuessedAccount>,
-    /// End of the limits.
+    /// When the lockout expires.
     pub until: Timestamp,
 }
 
-/// Kind of a login. Each has its own limits.
+/// Login type. Each type is rate-limited separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LockoutKind {
-    /// Chat, with a client.
+    /// An XMPP client.
     Xmpp,
-    /// The console.
+    /// The admin console.
     Console,
-    /// This API.
+    /// The REST API.
     Api,
 }
 
-/// An account with many different wrong passwords from one address.
+/// An account targeted by password guessing from one IP address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GuessedAccount {
     /// Bare JID.
     pub jid: String,
-    /// Number of different wrong passwords.
+    /// Number of distinct wrong passwords tried.
     pub guesses: u32,
 }
 
@@ -73,7 +73,7 @@ impl Operation for ListLockouts {
     type Output = LockoutList;
 
     async fn run(self, cx: Call<'_>) -> Result<LockoutList, OpsError> {
-        // Failed logins are only in the memory of running servers.
+        // Lockouts are only tracked in memory, so the server must be running.
         cx.clustering.require_running()?;
         let mut sources = cx.authenticator.limited_sources();
         let total = sources.len();
@@ -121,10 +121,10 @@ fn row(lockout: &Lockout) -> [String; 5] {
     ]
 }
 
-/// Let an address log in again, on all servers of the cluster.
+/// Clear an IP address's lockout on all nodes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ClearLockout {
-    /// Address such as 192.0.2.7, or 2001:db8::/64.
+    /// IP address or IPv6 network, such as 192.0.2.7 or 2001:db8::/64.
     pub address: String,
 }
 
@@ -137,7 +137,7 @@ impl Operation for ClearLockout {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(Entry::of(&self.address).logged(
-            |actor, _, address| tracing::info!(%actor, address, "failed logins from an address were forgotten"),
+            |actor, _, address| tracing::info!(%actor, address, "lockout cleared"),
         ))
     }
 
@@ -161,7 +161,7 @@ impl Command for ClearLockout {
     }
 }
 
-/// Addresses of accounts. Deleted accounts have none.
+/// Resolves account IDs to bare JIDs, skipping deleted accounts.
 async fn names(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId, String>, OpsError> {
     let hosts = cx.storage.hosts().list().await?.into_iter();
     let domains: HashMap<HostId, String> = hosts.map(|host| (host.id, host.domain)).collect();
@@ -203,7 +203,7 @@ impl Lockout {
     }
 }
 
-/// Parses an address as [`Lockout::address`] writes it, or any other address of the network.
+/// Parses an IP address, with or without the `/64` suffix used in [`Lockout::address`].
 fn parse_address(text: &str) -> Result<IpAddr, OpsError> {
     let address = text.trim();
     let address = address.strip_suffix("/64").unwrap_or(address);

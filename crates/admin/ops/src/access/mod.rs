@@ -1,5 +1,4 @@
-//! Who may manage the server: administrators, their second factors, tokens for programs, and addresses that are blocked
-//! after failed logins.
+//! Administrative access control: roles, two-factor authentication, API tokens and failed-login lockouts.
 
 mod administrators;
 mod console;

@@ -1,11 +1,14 @@
-//! Random tokens for logins in browsers, and for the API.
+//! Random bearer tokens for browser logins and the API.
+//!
+//! Values derived from a token are domain-separated by purpose, so a token issued for one purpose is useless for
+//! another.
 
 use std::fmt;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use sha2::{Digest, Sha256};
 
-/// A token of 256 random bits. It gives access without a password.
+/// A 256-bit random bearer token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token([u8; 32]);
 
@@ -16,67 +19,69 @@ impl Token {
         Self(base::random::bytes())
     }
 
-    /// Parses a token from a cookie or header; none if the text is not a token.
+    /// Parses a token from a cookie or header value. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         Some(Self(bytes.try_into().ok()?))
     }
 
-    /// Token as text, for the cookie or for its owner only.
+    /// Encodes the token. The result is secret: only put it in a cookie or show it to the token's owner.
     #[must_use]
     pub fn reveal(&self) -> String {
         URL_SAFE_NO_PAD.encode(self.0)
     }
 
-    /// CSRF token for the forms of this login. The login token cannot be computed from it.
+    /// Derives the CSRF token for this login's forms. It does not reveal the login token.
     #[must_use]
     pub fn csrf(&self) -> String {
         URL_SAFE_NO_PAD.encode(self.derived(b"csrf"))
     }
 
-    /// Signature of a text for this login. Only somebody who has the login token can compute it.
+    /// Signs `text` for this login. Computing the signature requires the login token.
     #[must_use]
     pub fn sign(&self, text: &str) -> String {
         URL_SAFE_NO_PAD.encode(self.derived(format!("text {text}").as_bytes()))
     }
 
-    /// Hash for the database.
+    /// Returns the hash under which a console login is stored.
     pub fn hash(&self) -> [u8; 32] {
         self.derived(b"session")
     }
 
-    /// Hash for the database, for API tokens.
+    /// Returns the hash under which an unscoped API token is stored.
     pub(crate) fn api_hash(&self) -> [u8; 32] {
         self.derived(b"api")
     }
 
-    /// Hash for the database, for API tokens with scopes. Servers that know no scopes do not find such a token.
+    /// Returns the hash under which a scoped API token is stored.
+    ///
+    /// A separate hash keeps nodes that predate scopes from finding the token.
     pub(crate) fn scoped_hash(&self) -> [u8; 32] {
         self.derived(b"scoped")
     }
 
-    /// Hash for the database, for webhooks of rooms.
+    /// Returns the hash under which a room webhook token is stored.
     pub(crate) fn webhook_hash(&self) -> [u8; 32] {
         self.derived(b"room webhook")
     }
 
-    /// Hash for the database, for logins at the page for users.
+    /// Returns the hash under which an account portal login is stored.
     pub fn user_hash(&self) -> [u8; 32] {
         self.derived(b"user")
     }
 
-    /// Hash for the database, for links that confirm a recovery address.
+    /// Returns the hash under which a recovery email confirmation link is stored.
     pub fn confirmation_hash(&self) -> [u8; 32] {
         self.derived(b"recovery address")
     }
 
-    /// Hash for the database, for tickets that open the chat page.
+    /// Returns the hash under which a web client ticket is stored.
     pub fn ticket_hash(&self) -> [u8; 32] {
         self.derived(b"chat ticket")
     }
 
-    /// Secret from which the chat page's password is made. The login token cannot be computed from it.
+    /// Derives the secret that the web client's password is generated from. It does not reveal the login token.
     pub fn chat_key(&self) -> [u8; 32] {
         self.derived(b"chat")
     }

@@ -1,19 +1,19 @@
-//! Recovery codes: each one replaces a code of the second factor once.
+//! Single-use recovery codes for two-factor authentication.
 
 use data_encoding::BASE32_NOPAD;
 use sha2::{Digest, Sha256};
 
-/// 80 bits: too many to find a code from its hash, so the hash needs no iterations.
+/// 80 bits are too many to brute-force, so the stored hash needs no key stretching.
 const CODE_BYTES: usize = 10;
 /// Number of codes in a set.
 pub(crate) const CODES: usize = 10;
 
-/// Creates a set of codes.
+/// Generates a full set of codes.
 pub(crate) fn codes() -> Vec<String> {
     (0..CODES).map(|_| code()).collect()
 }
 
-/// Hash for the database. Case, spaces and dashes do not matter.
+/// Hashes a code for storage, ignoring case, spaces and dashes.
 pub fn hash(code: &str) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(b"recovery");
@@ -23,7 +23,7 @@ pub fn hash(code: &str) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// Creates a random code of 80 bits in groups of four letters and digits.
+/// Generates a random 80-bit code, formatted as base32 in groups of four characters.
 pub(crate) fn code() -> String {
     let text = BASE32_NOPAD.encode(&base::random::bytes::<CODE_BYTES>()).to_lowercase();
     let groups = text.as_bytes().chunks(4).map(String::from_utf8_lossy);

@@ -1,4 +1,6 @@
-//! Second factors. Administrators set up and remove their own; owners can remove those of others.
+//! Two-factor authentication (TOTP) for administrators.
+//!
+//! Administrators enroll and remove their own second factor. Owners can also remove another administrator's.
 
 use std::time::Duration;
 
@@ -9,18 +11,17 @@ use storage::{AccountId, SecondFactor};
 use super::administrators::account_id;
 use crate::{access::recovery, lookup::account_address, operation::prelude::*};
 
-/// Time limit for confirming a new secret. It prevents somebody who finds the browser open later from
-/// taking the secret over.
+/// Time allowed for confirming a new secret, so that it cannot be stolen later from an unattended browser.
 const PENDING_TIME: Duration = Duration::from_mins(10);
 
-/// Show the state of the actor's own second factor.
+/// Show the actor's two-factor authentication status.
 #[derive(Debug, Default)]
 pub struct ShowSecondFactor;
 
-/// State of the second factor of an account.
+/// An account's two-factor authentication status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FactorInfo {
-    /// Time of confirmation; none: no second factor.
+    /// When enrollment was confirmed, or `None` if the account has no second factor.
     pub confirmed_at: Option<Timestamp>,
     /// Number of unused recovery codes.
     pub recovery_codes: u32,
@@ -29,7 +30,7 @@ pub struct FactorInfo {
 /// A new secret that has not been confirmed yet.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Enrolment {
-    /// Secret for typing into an app.
+    /// The secret, formatted for manual entry in an authenticator app.
     pub secret: String,
     /// URI for the QR code.
     pub uri: String,
@@ -51,7 +52,7 @@ impl Operation for ShowSecondFactor {
     }
 }
 
-/// Create a new secret, which the actor must then confirm.
+/// Start enrollment by generating a secret, which the actor must then confirm.
 #[derive(Debug, Default)]
 pub struct BeginSecondFactor;
 
@@ -69,7 +70,7 @@ impl Operation for BeginSecondFactor {
     }
 }
 
-/// Show the secret that the actor must confirm, if there is one.
+/// Show the actor's pending enrollment, if any.
 #[derive(Debug, Default)]
 pub struct ShowEnrolment;
 
@@ -92,10 +93,10 @@ impl Operation for ShowEnrolment {
     }
 }
 
-/// Confirm the new secret. From now on a login needs a code. The result has the recovery codes.
+/// Confirm the new secret and return the recovery codes. Subsequent logins require a code.
 #[derive(Debug, Default)]
 pub struct ConfirmSecondFactor {
-    /// A code from the app.
+    /// The current code from the authenticator app.
     pub code: String,
 }
 
@@ -162,7 +163,7 @@ impl Operation for RemoveOwnSecondFactor {
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(cx.actor.to_string())
-                .logged(|actor, _, account| tracing::info!(%actor, account, "a second factor was removed")),
+                .logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
         )
     }
 
@@ -174,10 +175,10 @@ impl Operation for RemoveOwnSecondFactor {
     }
 }
 
-/// Remove the second factor of an administrator who has lost it. Their console logins end.
+/// Reset two-factor authentication for an administrator who lost their device, and log them out of the console.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveSecondFactor {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -192,7 +193,7 @@ impl Operation for RemoveSecondFactor {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(&self.jid)
-                .logged(|actor, _, account| tracing::info!(%actor, account, "a second factor was removed")),
+                .logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
         )
     }
 
@@ -225,17 +226,17 @@ async fn unconfirmed(cx: Call<'_>, account: AccountId) -> Result<Option<SecondFa
 async fn own_account(cx: Call<'_>) -> Result<AccountId, OpsError> {
     match cx.actor {
         Actor::Account { jid, .. } => account_id(&cx.storage, jid.as_str()).await,
-        // Local users and API tokens do not log in at the console.
+        // Local users and API tokens cannot log in to the console.
         Actor::Local { user: name } | Actor::Token { name, .. } => Err(OpsError::NoAccountAddress(name.clone())),
     }
 }
 
-/// Context for the encryption: a secret cannot be used for another account.
+/// Returns the associated data that binds an encrypted secret to its account.
 fn context(account: AccountId) -> String {
     format!("second factor {}", account.get())
 }
 
-/// Removes spaces, which people copy together with the code.
+/// Strips whitespace, which users often paste along with a code.
 pub fn without_spaces(code: &str) -> String {
     code.chars().filter(|character| !character.is_whitespace()).collect()
 }

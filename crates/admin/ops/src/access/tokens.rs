@@ -1,7 +1,7 @@
-//! API tokens: access for programs without an administrator's password.
+//! API tokens, which give API clients access without an administrator's password.
 //!
-//! A token acts for an administrator and never has more permissions than that account has at the moment. It is deleted
-//! with the account or its role, and does not work while the account is locked.
+//! A token acts on behalf of an administrator and never exceeds that account's current permissions. It is deleted along
+//! with the account or its role, and is unusable while the account is locked.
 
 use std::net::IpAddr;
 
@@ -24,49 +24,48 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Prefix of all tokens. It helps people and secret scanners to recognise one.
+/// Makes tokens recognizable to humans and secret scanners.
 const PREFIX: &str = "hearth_";
-/// Prefix of those with scopes.
 const SCOPED_PREFIX: &str = "hearth_scoped_";
 const SCOPES_MAX: usize = 50;
 
-/// List the tokens.
+/// List API tokens.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListTokens {}
 
-/// All tokens.
+/// All API tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenList {
-    /// The tokens, by name.
+    /// Tokens, sorted by name.
     pub tokens: Vec<TokenInfo>,
 }
 
-/// A token. Its secret is not stored, only a hash.
+/// An API token. Only a hash of its secret is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Token)]
 pub struct TokenInfo {
-    /// Its name.
+    /// Unique token name.
     pub name: String,
-    /// The administrator that it acts for.
+    /// Administrator on whose behalf the token acts.
     pub owner: String,
-    /// The role that it was created with.
+    /// Role that the token was created with.
     pub role: RoleName,
-    /// The host, for the role `host`.
+    /// Host that the token is restricted to, if the role is `host`.
     pub host: Option<String>,
-    /// Its role now, limited by the role of its owner. None if it is not valid.
+    /// The token's role, capped by its owner's current role. Null if the token is not valid.
     pub effective_role: Option<RoleName>,
-    /// The host, for the effective role `host`.
+    /// Host that the token is restricted to, if the effective role is `host`.
     pub effective_host: Option<String>,
-    /// The only things that it may do. Empty: all that its role may.
+    /// Scopes that the token is restricted to. If empty, it has all the permissions of its role.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// Whether it is valid now. It is not if it has expired, or if its owner is locked or has lost the role.
+    /// Whether the token is currently valid. False if it has expired, or its owner is locked or has lost the role.
     pub usable: bool,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Expiry time. None: it does not expire.
+    /// Expiry time. Null if the token never expires.
     pub expires_at: Option<Timestamp>,
-    /// Last use, to the minute. None: never.
+    /// When the token was last used, to the minute. Null if never.
     pub used_at: Option<Timestamp>,
 }
 
@@ -98,10 +97,10 @@ impl Command for ListTokens {
                 token.name.clone(),
                 token.owner.clone(),
                 rights(token.role.on(token.host.as_deref())),
-                token
-                    .role_now()
-                    .filter(|_| token.usable)
-                    .map_or_else(|| "no rights".to_owned(), rights),
+                match token.role_now() {
+                    Some(role) if token.usable => rights(role),
+                    _ => "no permissions".to_owned(),
+                },
                 token.expires_at.map_or_else(|| "never".to_owned(), time_text),
                 or_dash(token.used_at.map(time_text)),
             ]
@@ -109,33 +108,34 @@ impl Command for ListTokens {
     }
 }
 
-/// Create a token, for the same administrator as the calling token. It cannot expire later than that one.
+/// Create an API token for the calling token's administrator. The new token cannot outlive the calling token.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreateToken {
     /// Unique name: letters, digits, `-`, `_` and `.`.
     pub name: String,
-    /// Its role. A token with scopes needs none; with `host`, its scopes hold for that host only.
+    /// Role to grant. Optional for a scoped token, where `host` restricts the scopes to one host.
     pub role: Option<RoleName>,
-    /// The host, for the role `host`.
+    /// Host to restrict the token to. Required for the `host` role.
     pub host: Option<String>,
-    /// The only things that it may do: `send:ADDRESS` sends messages as that account, `send:*` for any account, and
-    /// `events:FEED` reads that feed. Default: all that its role may, which is neither sending nor reading texts.
+    /// Scopes to restrict the token to: `send:ADDRESS` sends messages as that account, `send:*` as any account, and
+    /// `events:FEED` reads that feed. By default, the token has the permissions of its role, which do not include
+    /// sending messages or reading message bodies.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// Expiry time. None: it does not expire.
+    /// Expiry time. If omitted, the token never expires.
     #[serde(default, deserialize_with = "read_time")]
     pub expires_at: Option<Timestamp>,
-    /// The administrator that it acts for. Default: the one of the calling token. Only the command line on the server
-    /// may name another one.
+    /// Administrator on whose behalf the token acts. Defaults to the calling token's owner. Only the local CLI may
+    /// specify a different one.
     pub owner: Option<String>,
 }
 
 /// A new token with its secret.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
-    /// The token for `Authorization: Bearer …`. It is returned only this once.
+    /// The token for `Authorization: Bearer …`. It cannot be retrieved again.
     pub token: String,
-    /// Everything else about it.
+    /// The token's metadata.
     #[serde(flatten)]
     pub info: TokenInfo,
 }
@@ -173,12 +173,13 @@ impl Operation for CreateToken {
         if !is_name(&self.name) {
             return Err(OpsError::TokenName);
         }
-        // Otherwise a token could extend its own lifetime without end.
+        // Otherwise a token could renew itself indefinitely.
         if let Some(end) = cx.actor.ends_at()
             && expires_at.is_none_or(|requested| requested > end)
         {
             return Err(OpsError::TokenOutlives);
         }
+
         let owner = owner(cx.actor, &self)?;
         let account = account_id(&cx.storage, &owner).await?;
         let Some(account_role) = cx.storage.administrators().role(account).await? else {
@@ -190,6 +191,7 @@ impl Operation for CreateToken {
                 text!("Only an owner can have a token with scopes."),
             ));
         }
+
         let token = Token::generate();
         let (prefix, hash) = match scopes.is_empty() {
             true => (PREFIX, token.api_hash()),
@@ -208,9 +210,10 @@ impl Operation for CreateToken {
             ApiTokenAdded::Exists => return Err(OpsError::TokenExists(new.name)),
             ApiTokenAdded::TooMany => return Err(OpsError::TooManyTokens(ApiTokens::MAX_TOKENS)),
         }
+
         let made = cx.storage.api_tokens().by_name(&new.name).await?;
         let made = made.ok_or(OpsError::NoToken(new.name))?;
-        tracing::info!(actor = %cx.actor, name = made.name, %role, "a token was created");
+        tracing::info!(actor = %cx.actor, name = made.name, %role, "API token created");
         Ok(CreatedToken {
             token: format!("{prefix}{}", token.reveal()),
             info: TokenInfo::of(&made),
@@ -218,10 +221,10 @@ impl Operation for CreateToken {
     }
 }
 
-/// Revoke a token on every server, together with the tokens, links and webhooks that were created with it.
+/// Revoke an API token on all nodes, along with the tokens, links and webhooks created with it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeToken {
-    /// Name from the list.
+    /// Token name, as listed.
     pub name: String,
 }
 
@@ -233,7 +236,7 @@ impl Operation for RevokeToken {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "a token was revoked")))
+        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "API token revoked")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -244,39 +247,40 @@ impl Operation for RevokeToken {
 
 impl Command for RevokeToken {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is revoked", self.name).into()
+        format!("{} revoked", self.name).into()
     }
 }
 
-/// Reason why a token was refused.
+/// An API token authentication failure.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TokenError {
-    /// Unknown token, or one that is no longer valid. The client does not learn which.
+    /// The token is unknown or no longer valid. The two cases are indistinguishable to the client.
     #[error("this token is unknown or no longer valid")]
     Wrong,
-    /// An unknown token, after many others from this address.
-    #[error("too many wrong tokens came from this address; try again in an hour")]
+    /// The token is unknown, and the client's IP address has already sent too many invalid tokens.
+    #[error("too many invalid tokens from this IP address; try again in an hour")]
     TooManyAttempts,
-    /// The client was not admitted.
+    /// The client failed an admission check.
     #[error(transparent)]
     Denied(#[from] Denial),
-    /// The database failed.
+    /// A database error.
     #[error(transparent)]
     Failed(OpsError),
 }
 
 impl Services {
-    /// Returns the actor of a token with its effective role. A token cannot be guessed, so a valid one works even if many
-    /// wrong ones came from the same address.
+    /// Authenticates an API token and returns an actor with its effective role.
+    ///
+    /// Tokens are unguessable, so a valid one is accepted even from an IP address that is locked out.
     ///
     /// # Errors
-    /// If the token is not valid, or the client is not admitted.
+    /// Fails if the token is invalid or the client is denied admission.
     #[crate::boxed]
     pub async fn token_actor(&self, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
         self.token_actor_at(EntryPoint::Rest, text, from).await
     }
 
-    /// [`Self::token_actor`] with the barriers of `entry`.
+    /// Like [`Self::token_actor`], but applies the admission checks for `entry`.
     #[crate::boxed]
     pub async fn token_actor_at(&self, entry: EntryPoint, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
         let arrival = self.authenticator.arrive(entry, from)?;
@@ -296,7 +300,7 @@ impl Services {
             self.authenticator.count_wrong_secret(LoginKind::Api, from, text);
             return Err(TokenError::Wrong);
         };
-        // The token was correct once, so this does not count as an attack.
+        // The token was valid at some point, so a failure from here on does not count toward a lockout.
         let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Wrong)?;
         let grant = arrival
             .admit(Subject::account(&jid, token.is_locked), (jid.clone(), role))
@@ -305,7 +309,7 @@ impl Services {
         Ok(Actor::program(&grant, token.name, token.expires_at))
     }
 
-    /// Whether the token of an actor still has the same rights, for a request that lasts.
+    /// Returns whether the actor's token still exists with the same permissions. Used during long-running requests.
     pub(crate) async fn is_still_valid(&self, actor: &Actor, created_at: Option<Timestamp>) -> Result<bool, OpsError> {
         let Actor::Token { name, role, .. } = actor else {
             return Ok(true);
@@ -335,19 +339,19 @@ impl TokenInfo {
         }
     }
 
-    /// The role that the token has now. `None` if it is not valid.
+    /// Returns the token's effective role, or `None` if the token is not valid.
     #[must_use]
     pub fn role_now(&self) -> Option<Role> {
         self.effective_role.map(|role| role.on(self.effective_host.as_deref()))
     }
 }
 
-/// Whether a text has the format of an API token without scopes.
+/// Returns whether `text` is a well-formed unscoped API token.
 pub fn is_api_token(text: &str) -> bool {
     text.strip_prefix(PREFIX).and_then(Token::read).is_some()
 }
 
-/// Address of the administrator that the token acts for.
+/// Returns the JID of the administrator who will own the new token.
 fn owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
     match (actor, &request.owner) {
         (Actor::Local { .. }, Some(owner)) => Ok(account_address(owner)?.0.to_string()),
@@ -364,8 +368,8 @@ fn owner_of(token: &ApiToken) -> Option<Jid> {
     format!("{}@{}", token.localpart, token.domain).parse().ok()
 }
 
-/// Checks the name of a token or of an integration. Names are part of URLs and of the audit log, so they have no spaces or similar-looking
-/// characters.
+/// Validates a token or integration name. Names appear in URLs and the audit log, so spaces and confusable characters
+/// are not allowed.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=ApiTokens::MAX_NAME_BYTES).contains(&name.len())
@@ -381,10 +385,10 @@ fn role(stored: storage::Role, host: Option<&str>) -> Option<Role> {
     }
 }
 
-/// Scopes in their normal form. One with a typing error would only show when the program runs.
+/// Validates and normalizes scopes, so that a typo is caught now rather than when the token is first used.
 async fn checked_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, OpsError> {
     if texts.len() > SCOPES_MAX {
-        return Err(OpsError::invalid("scopes", text!("A token has at most 50 scopes.")));
+        return Err(OpsError::invalid("scopes", text!("A token can have at most 50 scopes.")));
     }
     let mut scopes = Vec::new();
     for text in texts {
@@ -401,7 +405,7 @@ async fn checked_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, O
                     .await?
                     .is_none() =>
             {
-                text!("there is no feed {name}")
+                text!("feed {name} not found")
             }
             _ => {
                 scopes.push(scope.to_string());
@@ -413,12 +417,12 @@ async fn checked_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, O
     Ok(scopes)
 }
 
-/// The role with which a token acts. Scopes of later versions give it nothing.
+/// Returns the role a token acts with, including its scopes. Unknown scopes from newer versions are ignored.
 fn actor_role(token: &ApiToken) -> Option<Role> {
     match effective_role(token)? {
         role if token.scopes.is_empty() => Some(role),
         Role::ReadOnly => None,
-        // Scopes can reveal message bodies and send in other people's names, which no lesser role may.
+        // Scopes can expose message bodies and impersonate users, which only owners may do.
         _ if token.account_role != Some(storage::Role::Owner) => None,
         role => Some(Role::Program {
             within: Box::new(role),
@@ -427,7 +431,7 @@ fn actor_role(token: &ApiToken) -> Option<Role> {
     }
 }
 
-/// Effective role of a token, apart from its scopes.
+/// Returns a token's effective role, ignoring its scopes.
 fn effective_role(token: &ApiToken) -> Option<Role> {
     if token.has_expired || token.is_locked {
         return None;
@@ -437,7 +441,7 @@ fn effective_role(token: &ApiToken) -> Option<Role> {
     intersection(own, account)
 }
 
-/// Intersection of two roles. None if no role describes it: there is none for reading a single host.
+/// Intersects two roles. Returns `None` if no role represents the result, such as read-only access to one host.
 fn intersection(token: Role, account: Role) -> Option<Role> {
     match (token, account) {
         (Role::Owner, role) | (role, Role::Owner) => Some(role),

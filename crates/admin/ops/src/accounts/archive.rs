@@ -1,4 +1,4 @@
-//! Archive of an account (MAM): the messages that its user has received and sent. Rooms have the same search.
+//! Operations on an account's message archive (MAM). The search code is shared with room archives.
 
 use protocol::{Jid, xep::full_text::searchable_text};
 use storage::{
@@ -8,40 +8,40 @@ use storage::{
 use super::account_change;
 use crate::{lookup::logged_address, operation::prelude::*};
 
-/// Messages on one page.
+/// Maximum number of matches per page.
 const FOUND_MAX: usize = 50;
-/// Messages that are searched for one page.
+/// Maximum number of messages scanned per page.
 const SEARCHED_MAX: usize = 5000;
-/// Rows of one database query.
+/// Rows fetched per database query.
 const PAGE_ROWS: u32 = 100;
 
-/// Show the state of an account's archive.
+/// Show the time range and retention limits of an account's archive.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowArchive {
     /// Bare JID of the account.
     pub jid: String,
 }
 
-/// Archive of an account, without its messages.
+/// Metadata about an account's archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Archive {
-    /// Time of the oldest message. None: the archive is empty.
+    /// Time of the oldest message. Null if the archive is empty.
     pub first_at: Option<Timestamp>,
     /// Time of the newest message.
     pub last_at: Option<Timestamp>,
-    /// Limits of this archive.
+    /// Retention limits for this archive.
     pub limits: ArchiveLimits,
 }
 
-/// Time for which an archive keeps messages.
+/// Archive retention limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ArchiveLimits {
-    /// Age in days at which messages are deleted. 0: never. None: as for the host, or as the property archive.retention_days
-    /// says.
+    /// Retention period in days, or 0 to keep messages forever. Null inherits from the host or the
+    /// archive.retention_days property.
     pub keep_days: Option<u32>,
-    /// Maximum number of messages of one account. 0: no limit. None: as for the host, or as the property
-    /// archive.max_messages says.
+    /// Maximum number of messages per account, or 0 for no limit. Null inherits from the host or the
+    /// archive.max_messages property.
     pub max_messages: Option<u32>,
 }
 
@@ -63,12 +63,12 @@ impl Operation for ShowArchive {
     }
 }
 
-/// Set how long the archive of an account keeps messages. The next hourly clean-up applies it.
+/// Set the retention limits for an account's archive. They take effect at the next hourly cleanup.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetArchiveLimits {
     /// Bare JID of the account.
     pub jid: String,
-    /// The limits.
+    /// New retention limits.
     pub body: ArchiveLimits,
 }
 
@@ -108,7 +108,7 @@ impl ArchiveLimits {
         }
     }
 
-    /// Limits as the audit log has them.
+    /// Formats the limits for the audit log.
     pub(crate) fn describe(self) -> String {
         let part = |limit: Option<u32>, unit: &str| match limit {
             None => format!("{unit}: default"),
@@ -123,7 +123,7 @@ impl ArchiveLimits {
     }
 }
 
-/// Delete the archive of an account. Messages that wait for the user are still delivered.
+/// Delete an account's archive. Pending offline messages are still delivered.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteArchive {
     /// Bare JID of the account.
@@ -155,26 +155,26 @@ impl Operation for DeleteArchive {
     }
 }
 
-/// Search an account's archive. Only owners may do this, and it is recorded in the audit log.
+/// Search an account's archive. Requires the owner role and is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SearchArchive {
     /// Bare JID of the account.
     pub jid: String,
-    /// The search.
+    /// Search criteria.
     pub body: MessageSearch,
 }
 
-/// Search in an archive.
+/// Archive search criteria.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct MessageSearch {
-    /// Address of the other party. Empty: any.
+    /// JID of the other party. Empty matches any.
     pub with: String,
-    /// Text that the messages contain, ignoring case. Empty: any.
+    /// Case-insensitive text to search for. Empty matches any.
     pub text: String,
     /// The `next` value of the previous page.
     pub before: Option<String>,
-    /// Only messages from this time on.
+    /// Only messages at or after this time.
     #[serde(skip)]
     pub since: Option<Timestamp>,
     /// Only messages before this time.
@@ -182,27 +182,27 @@ pub struct MessageSearch {
     pub until: Option<Timestamp>,
 }
 
-/// Messages that were found, newest first.
+/// A page of matching messages, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchivePage {
-    /// The messages.
+    /// Messages on this page.
     pub messages: Vec<ArchivedMessage>,
-    /// Value of `before` for the next page. None after the last page. A page without messages may have one.
+    /// Cursor to pass as `before` for the next page. Null on the last page. An empty page can still have a cursor.
     pub next: Option<String>,
 }
 
 /// A message in an archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchivedMessage {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Message ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
-    /// Time at which the server got it.
+    /// When the server received the message.
     pub at: Timestamp,
-    /// Address of the other party.
+    /// JID of the other party.
     pub other: String,
-    /// Whether the user has sent it.
+    /// Whether the user sent the message rather than received it.
     pub is_sent: bool,
-    /// Its text. None: it has no text, or is encrypted.
+    /// Message body. Null if there is none or it is encrypted.
     pub body: Option<String>,
 }
 
@@ -227,7 +227,7 @@ impl MessageSearch {
     /// Searches the archive of an account or a room.
     ///
     /// # Errors
-    /// If `with` is not an address, or the database fails.
+    /// Fails if `with` is not a valid JID, or on a database error.
     pub(crate) async fn find(&self, storage: &Storage, owner: LogOwner) -> Result<ArchivePage, OpsError> {
         let with = searched_address(&self.with)?;
         let clock = storage.clock();
@@ -243,6 +243,7 @@ impl MessageSearch {
             peer_resource: with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
         let wanted = self.text.trim().to_lowercase();
+
         let (mut messages, mut searched) = (Vec::new(), 0);
         loop {
             let page = storage
@@ -264,13 +265,14 @@ impl MessageSearch {
             }
             let is_full = messages.len() == FOUND_MAX || searched >= SEARCHED_MAX;
             if is_full || is_last {
-                let next = filter.before.filter(|_| is_full).map(|id| id.raw().to_string());
+                let cursor = if is_full { filter.before } else { None };
+                let next = cursor.map(|id| id.raw().to_string());
                 return Ok(ArchivePage { messages, next });
             }
         }
     }
 
-    /// A search as the audit log has it. The searched text may be private.
+    /// Describes the search for the audit log, omitting the search text because it may be private.
     pub(crate) fn describe(&self) -> String {
         let with = match self.with.trim() {
             "" => "messages".to_owned(),
@@ -284,11 +286,11 @@ impl MessageSearch {
     }
 }
 
-/// Parses the address in a search. `None` if there is none.
+/// Parses a JID search filter. Returns `None` if it is blank.
 pub(crate) fn searched_address(with: &str) -> Result<Option<Jid>, OpsError> {
     let jid = Some(with.trim()).filter(|with| !with.is_empty()).map(str::parse::<Jid>);
     jid.transpose()
-        .map_err(|error| OpsError::Field(text!("this is not an address: {error}")))
+        .map_err(|error| OpsError::Field(text!("invalid JID: {error}")))
 }
 
 impl ArchivedMessage {

@@ -1,5 +1,4 @@
-//! One action for many accounts. Each account goes through the operation for a single one, with its checks and its entry
-//! in the audit log.
+//! Bulk account actions. Each account goes through the single-account operation, including its checks and audit entry.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -14,62 +13,62 @@ use crate::{
     sessions::{CloseSessions, default_reason},
 };
 
-/// Maximum number of addresses in one request.
+/// Maximum number of JIDs per request.
 pub const BULK_ACCOUNTS_MAX: usize = 5_000;
-/// Time after which a request begins with no further account. Browsers and proxies do not wait much longer.
+/// A request stops processing accounts after this long, so that browsers and proxies do not time out.
 const WORK_TIME: Duration = Duration::from_secs(10);
 
-/// Lock, unlock or delete many accounts, end their sessions, or change their groups. Administrators are not locked or
-/// deleted. A request works for 10 seconds, and returns the addresses that remain.
+/// Lock, unlock or delete accounts in bulk, close their sessions, or change their groups. Administrators are never
+/// locked or deleted. A request stops after 10 seconds and returns the JIDs it did not process.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ChangeAccounts {
-    /// The action.
+    /// Action to apply to each account.
     #[schema(inline)]
     pub action: BulkAction,
-    /// Bare JIDs, 5000 at most.
+    /// Up to 5000 bare JIDs.
     pub accounts: Vec<String>,
-    /// Name of the group, for `add-to-group` and `remove-from-group`. It is that of each account's own host.
+    /// Group name for `add-to-group` and `remove-from-group`, looked up on each account's own host.
     #[serde(default)]
     pub group: String,
     /// Reason for `lock`, shown to administrators.
     pub reason: Option<String>,
 }
 
-/// An action for many accounts.
+/// A bulk account action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum BulkAction {
-    /// Lock them.
+    /// Lock the accounts.
     Lock,
-    /// Unlock them.
+    /// Unlock the accounts.
     Unlock,
-    /// Add them to a group.
+    /// Add the accounts to a group.
     AddToGroup,
-    /// Remove them from a group.
+    /// Remove the accounts from a group.
     RemoveFromGroup,
-    /// End their sessions.
+    /// Close the accounts' sessions.
     EndSessions,
-    /// Delete them with all their data.
+    /// Delete the accounts and all their data.
     Delete,
 }
 
-/// Result of an action for many accounts.
+/// Result of a bulk action.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChangedAccounts {
     /// Number of accounts that were changed.
     pub changed: usize,
     /// Accounts that were not changed.
     pub skipped: Vec<SkippedAccount>,
-    /// Addresses for which the time was too short. Send them in another request.
+    /// JIDs that were not processed within the time limit. Send them in another request.
     pub remaining: Vec<String>,
 }
 
 /// An account that was not changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SkippedAccount {
-    /// Its address.
+    /// Bare JID of the account.
     pub jid: String,
-    /// The reason.
+    /// Reason the account was skipped.
     #[schema(value_type = String)]
     pub reason: Text,
 }
@@ -94,8 +93,9 @@ impl Operation for ChangeAccounts {
         if self.action.needs_group() && self.group.is_empty() {
             return Err(OpsError::invalid("group", text!("choose a group")));
         }
+
         let (started, mut result, mut seen) = (Instant::now(), ChangedAccounts::default(), HashSet::new());
-        // All new members of a group are added together: every change of it reaches the rosters of all its members.
+        // New members are batched, because each change to a group updates every member's roster.
         let mut new_members: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for address in self
             .accounts
@@ -120,6 +120,7 @@ impl Operation for ChangeAccounts {
             };
             result.note(std::slice::from_ref(address), changed)?;
         }
+
         for (host, members) in new_members {
             for members in members.chunks(BULK_LINES_MAX) {
                 let added = cx
@@ -138,7 +139,7 @@ impl Operation for ChangeAccounts {
 }
 
 impl ChangeAccounts {
-    /// Finds an account. Fails if the action has no effect on it, or should not be done to it among many.
+    /// Looks up an account. Fails if the action would be a no-op or is too risky to apply to it in bulk.
     async fn check(&self, cx: Call<'_>, address: &str) -> Result<FoundAccount, OpsError> {
         let found = cx.account(address).await?;
         let FoundAccount { jid, account } = &found;
@@ -150,16 +151,16 @@ impl ChangeAccounts {
         let is_final = matches!(self.action, BulkAction::Lock | BulkAction::Delete);
         let why = match self.action {
             _ if is_final && cx.is_administrator(account).await? => {
-                text!("it is an administrator's account; change it separately")
+                text!("administrator accounts must be changed individually")
             }
-            BulkAction::Lock if is_locked => text!("it is locked already"),
-            BulkAction::Unlock if !is_locked => text!("it is not locked"),
+            BulkAction::Lock if is_locked => text!("already locked"),
+            BulkAction::Unlock if !is_locked => text!("not locked"),
             BulkAction::Unlock if account.lock.as_ref().is_some_and(storage::Lock::is_until_approval) => {
-                text!("it waits for approval")
+                text!("awaiting approval")
             }
-            BulkAction::AddToGroup if is_member => text!("it is a member already"),
-            BulkAction::RemoveFromGroup if !is_member => text!("it is not a member"),
-            BulkAction::EndSessions if !cx.sessions.is_online(jid) => text!("it has no session"),
+            BulkAction::AddToGroup if is_member => text!("already a member"),
+            BulkAction::RemoveFromGroup if !is_member => text!("not a member"),
+            BulkAction::EndSessions if !cx.sessions.is_online(jid) => text!("no active sessions"),
             _ => return Ok(found),
         };
         Err(OpsError::Refused(why))
@@ -179,7 +180,7 @@ impl ChangeAccounts {
                 .map(drop)
             }
             BulkAction::Unlock => cx.call(UnlockAccount { jid }).await,
-            BulkAction::AddToGroup => unreachable!("new members are added together"),
+            BulkAction::AddToGroup => unreachable!("new members are added in a batch"),
             BulkAction::RemoveFromGroup => cx.call(RemoveMember { host, group, jid }).await,
             BulkAction::EndSessions => cx
                 .call(CloseSessions {
@@ -194,7 +195,7 @@ impl ChangeAccounts {
 }
 
 impl ChangedAccounts {
-    /// Counts the result for these addresses. Fails if the database is not available.
+    /// Records the result for these JIDs. Fails, aborting the bulk action, if the database is unavailable.
     fn note(&mut self, addresses: &[String], result: Result<(), OpsError>) -> Result<(), OpsError> {
         match result {
             Ok(()) => self.changed += addresses.len(),
@@ -209,7 +210,7 @@ impl ChangedAccounts {
 }
 
 impl BulkAction {
-    /// Its name in requests, such as `end-sessions`.
+    /// Returns the name used in requests, such as `end-sessions`.
     #[must_use]
     pub fn word(self) -> String {
         self.to_possible_value()
@@ -217,7 +218,7 @@ impl BulkAction {
             .unwrap_or_default()
     }
 
-    /// Whether it changes the members of a group.
+    /// Returns whether the action changes group membership.
     #[must_use]
     pub fn needs_group(self) -> bool {
         matches!(self, Self::AddToGroup | Self::RemoveFromGroup)

@@ -1,5 +1,7 @@
-//! Changing and deleting accounts. The database changes first and live sessions are notified after it, so nobody can log
-//! in with the old data in between.
+//! Password changes, locking and deletion of accounts.
+//!
+//! The database is always updated before live sessions are notified, so a client cannot log in with stale credentials
+//! in between.
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use crate::{
     sessions::Closed,
 };
 
-/// Change an account's password, and end its sessions.
+/// Change an account's password and close its sessions.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetPassword {
     /// Bare JID of the account.
@@ -30,15 +32,15 @@ pub struct SetPassword {
 /// Result of a password change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PasswordSet {
-    /// Number of sessions ended, on all servers.
+    /// Number of sessions closed across all nodes.
     pub closed_sessions: usize,
-    /// Names of the account's API tokens, which remain valid. Left out if there are none.
+    /// Names of the account's API tokens, which remain valid. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub api_tokens: Vec<String>,
 }
 
 impl PasswordSet {
-    /// A sentence that names the remaining API tokens, if there are any.
+    /// Returns a notice listing the API tokens that remain valid, if any.
     #[must_use]
     pub fn reminder(&self) -> Option<Text> {
         token_reminder(&self.api_tokens)
@@ -77,48 +79,48 @@ impl Operation for SetPassword {
     }
 }
 
-/// Block logins to an account. Its sessions end.
+/// Block logins to an account and close its sessions.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct LockAccount {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Reason, shown to administrators.
     #[arg(long)]
     pub reason: Option<String>,
-    /// Time when the lock ends, such as 2027-01-31T12:00:00Z. For the command, a date means 00:00 UTC.
+    /// When the lock expires, such as 2027-01-31T12:00:00Z. In the CLI, a plain date means 00:00 UTC.
     #[serde(default, deserialize_with = "read_time")]
     #[arg(long, value_parser = parse_time)]
     pub until: Option<Timestamp>,
-    /// Also delete its undelivered and held messages, its contact requests and its subscriptions. Works for a deleted
-    /// account, too.
+    /// Also delete the account's outgoing undelivered and held messages, contact requests and subscriptions. This works
+    /// even if the account has been deleted.
     #[serde(default)]
     #[arg(long = "delete-pending")]
     pub remove_waiting: bool,
 }
 
-/// Result of a lock.
+/// Result of locking an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Locked {
-    /// Number of sessions ended, on all servers.
+    /// Number of sessions closed across all nodes.
     pub closed_sessions: usize,
-    /// Only with `remove_waiting`.
+    /// Present only if `remove_waiting` was set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<RemovedWaiting>,
 }
 
-/// Numbers of things that an account had sent, and that were removed.
+/// Counts of the account's pending outgoing items that were removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovedWaiting {
-    /// Messages that were not delivered yet.
+    /// Undelivered messages.
     pub messages: u64,
     /// Held messages.
     pub held_messages: u64,
     /// Contact requests.
     pub contact_requests: u64,
-    /// Subscriptions to publish-subscribe nodes.
+    /// PubSub subscriptions.
     pub subscriptions: u64,
-    /// Whether the removal is over. If not, the server continues it while it runs.
+    /// Whether the cleanup is complete. If not, it continues in the background while the server is running.
     pub is_finished: bool,
 }
 
@@ -138,7 +140,7 @@ impl Operation for LockAccount {
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        // Replacing a lock with one that ends amounts to unlocking.
+        // Replacing a lock with one that expires amounts to unlocking.
         let may_shorten = self.until.is_some() && cx.account(&self.jid).await?.account.is_locked(cx.now());
         Ok(may_shorten && cx.opening_has_effect(&self.jid, effect).await?)
     }
@@ -180,8 +182,9 @@ impl LockAccount {
         }
     }
 
-    /// Stops a spammer: locks the account, and removes what it has sent, at all hosts. A lock without a reason keeps
-    /// that of an earlier one.
+    /// Stops a spammer by locking the account and removing its pending stanzas on all hosts.
+    ///
+    /// If no reason is given, the existing lock's reason is kept.
     async fn stop(self, cx: Call<'_>) -> Result<Locked, OpsError> {
         let (jid, _) = account_address(&self.jid)?;
         cx.require_account_change(&jid).await?;
@@ -194,6 +197,7 @@ impl LockAccount {
             Err(OpsError::NoAccount(_)) => None,
             Err(error) => return Err(error),
         };
+
         let mut removed = Removed::default();
         let is_finished = match cx.sessions.remove_sent_by(&jid, &mut removed).await {
             Err(OpsError::NoServer) => removed.sweep_sender(&cx.storage, None, &jid, Duration::MAX).await?,
@@ -202,7 +206,7 @@ impl LockAccount {
         if closed.is_none() && is_finished && removed == Removed::default() {
             return Err(OpsError::NoAccount(jid));
         }
-        tracing::info!(actor = %cx.actor, account = %jid, ?removed, "an account was stopped");
+        tracing::info!(actor = %cx.actor, account = %jid, ?removed, "account locked and its pending stanzas removed");
         Ok(Locked {
             closed_sessions: closed.unwrap_or(0),
             removed: Some(RemovedWaiting {
@@ -216,7 +220,7 @@ impl LockAccount {
     }
 }
 
-/// Locks an account, and ends its push registrations and its sessions. Returns the number of sessions.
+/// Locks an account, removes its push registrations and closes its sessions. Returns the number of sessions closed.
 async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, OpsError> {
     if !cx
         .storage
@@ -232,7 +236,7 @@ async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, 
 /// Allow logins to a locked account again.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct UnlockAccount {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -254,7 +258,7 @@ impl Operation for UnlockAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        // An account that waits for approval gets it.
+        // Unlocking an account that is awaiting approval approves it.
         let is_open = end_waiting(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
         is_open.then_some(()).ok_or(OpsError::NoAccount(jid))
     }
@@ -266,7 +270,7 @@ impl Command for UnlockAccount {
     }
 }
 
-/// Delete an account with all its data, and end its sessions.
+/// Delete an account and all its data, and close its sessions.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteAccount {
     /// Bare JID of the account.
@@ -290,17 +294,17 @@ impl Operation for DeleteAccount {
     }
 }
 
-/// Deletes an account. Returns the number of its sessions.
+/// Deletes an account. Returns the number of sessions closed.
 pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, OpsError> {
     let (jid, id) = (&found.jid, found.account.id);
     if cx.storage.administrators().is_last_owner(id).await? {
         return Err(OpsError::LastOwner(jid.to_string()));
     }
     cx.sessions.announce_deletion(jid, id).await;
-    // Without a running server, nobody has informed the contacts.
+    // If the server is not running, the announcement above did not update the contacts' rosters.
     cx.storage.roster().end_contact(jid.as_str(), None).await?;
     let is_deleted = cx.storage.accounts().delete(id).await?;
-    // Closes the remaining sessions, and those that logged in since the announcement.
+    // Close the remaining sessions, including any that logged in after the announcement.
     let closed = cx.sessions.access_changed(jid, id).await;
     cx.sessions.forget(jid);
     if !is_deleted {

@@ -1,5 +1,7 @@
-//! Contacts and blocked addresses of an account. Changes follow the same rules as those from the account's own clients,
-//! and all its clients are notified.
+//! An account's roster and personal blocklist.
+//!
+//! Changes are processed as if they came from one of the account's clients: the same rules apply, and all its clients
+//! are notified.
 
 use i18n::quoted;
 use protocol::{Element, Jid, ns};
@@ -16,44 +18,44 @@ use crate::{
 pub struct ListContacts {
     /// Bare JID of the account.
     pub jid: String,
-    /// Only entries with this text in their address or name, in upper or lower case.
+    /// Only contacts whose JID or name contains this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of contacts, by address.
+/// A page of contacts, sorted by JID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ContactPage {
-    /// The contacts.
+    /// Contacts on this page.
     pub contacts: Vec<Contact>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A contact.
+/// A roster entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Contact {
     /// Bare JID.
     pub jid: String,
-    /// The name that the user gave it. Empty: none.
+    /// The user's name for the contact. May be empty.
     pub name: String,
     /// The user's own roster groups for this contact.
     pub groups: Vec<String>,
     /// Presence subscription (RFC 6121): `none`, `to`, `from` or `both`.
     #[schema(example = "both")]
     pub subscription: String,
-    /// The user has asked for the contact's presence.
+    /// Whether the user has a pending subscription request to the contact.
     pub is_asking: bool,
-    /// The contact has asked for the user's presence; the user has not answered yet.
+    /// Whether the contact has a pending subscription request to the user.
     pub is_asked: bool,
-    /// Whether it is in the roster that the user's clients see.
+    /// Whether the contact appears in the roster sent to the user's clients.
     pub is_listed: bool,
-    /// Shared groups that put the contact into the user's roster, by display name.
+    /// Display names of the shared groups that add the contact to the user's roster.
     pub shared_by: Vec<String>,
-    /// Whether, through shared groups, the contact sees the user too.
+    /// Whether shared groups also make the user visible to the contact.
     pub is_seen_by_groups: bool,
 }
 
@@ -82,6 +84,7 @@ impl Operation for ListContacts {
             contact.shared_by = share.groups;
             contact.is_seen_by_groups = share.from;
         }
+
         contacts.sort_by(|one, other| one.jid.cmp(&other.jid));
         let text = self.text.to_lowercase();
         contacts.retain(|contact| {
@@ -93,7 +96,7 @@ impl Operation for ListContacts {
     }
 }
 
-/// Count the contacts that a user has added. Those from shared groups do not count.
+/// Count the contacts that a user has added, excluding those from shared groups.
 #[derive(Debug, Default)]
 pub struct CountContacts {
     /// Bare JID of the account.
@@ -116,14 +119,14 @@ impl Operation for CountContacts {
     }
 }
 
-/// Add a contact, or change its name and groups. Subscriptions stay as they are.
+/// Add a contact, or change its name and groups. Presence subscriptions are not affected.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetContact {
     /// Bare JID of the account.
     pub jid: String,
     /// Bare JID of the contact.
     pub contact: String,
-    /// The name that the user gives it.
+    /// Display name for the contact.
     #[serde(default)]
     pub name: String,
     /// The user's own roster groups for this contact.
@@ -186,25 +189,25 @@ impl Operation for RemoveContact {
     }
 }
 
-/// List the addresses that an account blocks.
+/// List the JIDs that an account has blocked.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListBlocked {
     /// Bare JID of the account.
     pub jid: String,
-    /// Only addresses with this text, in upper or lower case.
+    /// Only JIDs containing this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of blocked addresses.
+/// A page of blocked JIDs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlockedPage {
     /// JIDs or domains.
     pub blocked: Vec<String>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
@@ -226,7 +229,7 @@ impl Operation for ListBlocked {
     }
 }
 
-/// Block an address for an account.
+/// Add a JID to an account's blocklist.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BlockForAccount {
     /// Bare JID of the account.
@@ -254,7 +257,7 @@ impl Operation for BlockForAccount {
     }
 }
 
-/// Unblock an address.
+/// Remove a JID from an account's blocklist.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UnblockForAccount {
     /// Bare JID of the account.
@@ -278,7 +281,7 @@ impl Operation for UnblockForAccount {
         let found = cx.account_to_change(&self.jid).await?;
         let listed = match parse_blocked(&self.address) {
             Ok(jid) => jid.to_string(),
-            // The present rules may refuse an address that has been on the list for long enough.
+            // An old entry may be invalid under the current JID rules, so fall back to an exact match.
             Err(error) => {
                 let all = cx.storage.blocking().list(found.account.id).await?;
                 all.into_iter().find(|listed| *listed == self.address).ok_or(error)?
@@ -289,13 +292,13 @@ impl Operation for UnblockForAccount {
 }
 
 impl FoundAccount {
-    /// Sends a request to the server in the name of the account, as its own client would.
+    /// Sends a request on behalf of the account, as if it came from one of its clients.
     pub(crate) async fn send(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
         cx.sessions.change(&self.jid, self.account.id, payload).await
     }
 }
 
-/// Payload of XEP-0191 for one address.
+/// Builds an XEP-0191 `block` or `unblock` payload for one JID.
 fn block_list(command: &str, blocked: &str) -> Element {
     let item = Element::new("item", ns::BLOCKING).attr("jid", blocked);
     Element::new(command, ns::BLOCKING).child(item)
@@ -303,7 +306,7 @@ fn block_list(command: &str, blocked: &str) -> Element {
 
 fn parse_blocked(address: &str) -> Result<Jid, OpsError> {
     let jid = address.parse::<Jid>();
-    jid.map_err(|error| OpsError::Refused(text!("{blocked} is not an address: {error}", blocked = quoted(address))))
+    jid.map_err(|error| OpsError::Refused(text!("{blocked} is not a valid JID: {error}", blocked = quoted(address))))
 }
 
 impl Contact {

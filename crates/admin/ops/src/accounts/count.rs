@@ -1,11 +1,11 @@
-//! Numbers of accounts and of failed logins.
+//! Account and failed-login counts.
 
 use crate::operation::prelude::*;
 
-/// Count the accounts of a host. A number above 10,000 may be five minutes old.
+/// Count a host's accounts. Counts above 10,000 may be up to five minutes stale.
 #[derive(Debug, Default)]
 pub struct CountAccounts {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
 }
 
@@ -20,10 +20,10 @@ impl Operation for CountAccounts {
     }
 }
 
-/// Count the locked accounts of a host.
+/// Count a host's locked accounts.
 #[derive(Debug, Default)]
 pub struct CountLockedAccounts {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
 }
 
@@ -38,7 +38,7 @@ impl Operation for CountLockedAccounts {
     }
 }
 
-/// Count the failed logins of the last hour at all accounts that the actor may see, on all servers.
+/// Count failed logins in the last hour, across all nodes and all accounts visible to the actor.
 #[derive(Debug, Default)]
 pub struct CountFailedLogins;
 

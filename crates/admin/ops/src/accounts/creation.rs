@@ -1,4 +1,4 @@
-//! Creation of accounts.
+//! Account creation.
 
 use protocol::Jid;
 use storage::{AccountId, Creation, HostId, Lookalikes, NewAccount};
@@ -12,19 +12,19 @@ pub struct AddAccount {
     /// Bare JID.
     #[schema(example = "alice@example.org")]
     pub jid: String,
-    /// Its password.
+    /// Initial password.
     #[schema(value_type = String, format = Password)]
     pub password: Password,
-    /// Real name, for its vCard.
+    /// Full name to store in the vCard.
     #[serde(default)]
     pub full_name: String,
-    /// Email address, for its vCard.
+    /// Email address to store in the vCard.
     #[serde(default)]
     pub email: String,
-    /// Create the account even if its name looks like that of another account of the host.
+    /// Create the account even if its name is confusable with another on the same host.
     #[serde(default)]
     pub allow_lookalike: bool,
-    /// Whether the account becomes an administrator, whose password has stricter rules.
+    /// Whether to apply the stricter password policy for administrators.
     #[serde(skip)]
     pub is_administrator: bool,
 }
@@ -55,28 +55,28 @@ impl Operation for AddAccount {
         let made = creator.make(&jid, new).await?;
         made.ok_or_else(|| OpsError::Exists(jid.clone()))?;
         cx.sessions.forget(&jid);
-        tracing::info!(actor = %cx.actor, account = %jid, "an account was added");
+        tracing::info!(actor = %cx.actor, account = %jid, "account created");
         cx.call(ShowAccount { jid: self.jid }).await
     }
 }
 
-/// Check the name and the password of a new account, and create nothing.
+/// Validate a new account's name and password without creating it.
 #[derive(Debug, Default)]
 pub struct CheckNewAccount {
-    /// Bare JID. It may be invalid.
+    /// Bare JID to validate.
     pub jid: String,
-    /// Its password.
+    /// Password to validate.
     pub password: Password,
-    /// Whether its name may look like that of another account of the host.
+    /// Whether to accept a name that is confusable with another on the same host.
     pub allow_lookalike: bool,
 }
 
-/// What is wrong with a new account.
+/// Validation errors for a new account, by field.
 #[derive(Debug)]
 pub struct NewAccountErrors {
-    /// The error in its name.
+    /// `None` if the name is valid and available.
     pub name: Option<OpsError>,
-    /// The error in its password.
+    /// `None` if the password is acceptable.
     pub password: Option<OpsError>,
 }
 
@@ -101,7 +101,7 @@ impl Operation for CheckNewAccount {
     }
 }
 
-/// Note for the audit log if look-alike names are allowed.
+/// Returns an audit log note if look-alike names were explicitly allowed.
 pub fn lookalike_note(is_allowed: bool) -> Option<String> {
     is_allowed.then(|| "look-alike names allowed".to_owned())
 }
@@ -113,23 +113,23 @@ pub struct Creator<'a> {
     allows_lookalikes: bool,
 }
 
-/// The id of a new account; `None` if the name is taken.
+/// The new account's ID, or `None` if the name is taken.
 pub type Made = Result<Option<AccountId>, OpsError>;
 
 impl<'a> Creator<'a> {
-    /// Creates accounts on behalf of the actor of `cx`.
+    /// Returns a creator that acts on behalf of `cx.actor`.
     pub fn new(cx: Call<'a>, allows_lookalikes: bool) -> Self {
         Self { cx, allows_lookalikes }
     }
 
-    /// Checks the address of a new account. Returns it with its localpart and host.
+    /// Checks that a JID is valid and available. Returns it along with its localpart and host.
     async fn free_address(&self, address: &str) -> Result<(Jid, String, HostId), OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.cx.host(jid.domain()).await?;
         if self.cx.storage.accounts().find(host, &local).await?.is_some() {
             return Err(OpsError::Exists(jid));
         }
-        // While a source does not answer, an administrator may need a new account to repair its settings.
+        // Proceed if the backend is unreachable: an administrator may need a new account to fix its settings.
         if self.cx.authenticator.is_in_source(&jid).await == Some(true) {
             return Err(OpsError::InSource(jid));
         }
@@ -141,7 +141,7 @@ impl<'a> Creator<'a> {
         Ok((jid, local, host))
     }
 
-    /// Creates an account in the database; `None` if the name is taken.
+    /// Creates one account. Returns `None` if the name is taken.
     async fn make(&self, jid: &Jid, new: NewAccount<'_>) -> Made {
         match self.cx.storage.accounts().add(&self.with_name_rule(new)).await? {
             Creation::Made(id) => Ok(Some(id)),
@@ -151,10 +151,10 @@ impl<'a> Creator<'a> {
         }
     }
 
-    /// Creates accounts, those of one host in one transaction if possible. The results are in the same order.
+    /// Creates accounts in bulk, using one transaction per host where possible. Results are in input order.
     ///
     /// # Errors
-    /// If the database does not answer. Problems with single accounts are part of the result.
+    /// Fails if the database is unavailable. Per-account errors are reported in the returned list.
     pub async fn make_many(&self, accounts: &[(&Jid, NewAccount<'_>)]) -> Result<Vec<Made>, OpsError> {
         let mut made = Vec::with_capacity(accounts.len());
         for accounts in accounts.chunk_by(|(_, one), (_, next)| one.host == next.host) {
@@ -163,7 +163,7 @@ impl<'a> Creator<'a> {
             for ((jid, new), id) in accounts.iter().zip(ids) {
                 made.push(match id {
                     Some(id) => Ok(Some(id)),
-                    // The second attempt, alone, tells what is wrong with the account.
+                    // Retry the account on its own to find out why it failed.
                     None => self.make(jid, *new).await,
                 });
             }
@@ -175,7 +175,6 @@ impl<'a> Creator<'a> {
         self.cx.authenticator.settings().refuses_lookalikes && !self.allows_lookalikes
     }
 
-    /// Adds the rule for names that look like existing ones.
     fn with_name_rule<'n>(&self, new: NewAccount<'n>) -> NewAccount<'n> {
         let lookalikes = if self.refuses_lookalikes() {
             Lookalikes::Refused
@@ -186,7 +185,7 @@ impl<'a> Creator<'a> {
     }
 }
 
-/// Error for a name that looks like `other`, the localpart of an account on the same host.
+/// Builds the error for a name that is confusable with `other`, an existing localpart on the same host.
 fn looks_like(jid: &Jid, other: &str) -> OpsError {
     let other = Jid::from_parts(Some(other), jid.domain(), None);
     OpsError::LooksLike {

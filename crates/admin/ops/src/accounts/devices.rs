@@ -1,67 +1,67 @@
-//! Devices of an account: the clients that have logged in (XEP-0494).
+//! An account's devices: the client installations that have logged in to it (XEP-0494).
 
 use storage::{DeviceId, DevicePassword};
 
 use super::account_change;
 use crate::{lookup::FoundAccount, operation::prelude::*};
 
-/// List the clients that can log in to an account, the last used first.
+/// List the devices that can log in to an account, most recently used first.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListDevices {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
-/// The devices of an account, the last used first.
+/// An account's devices and push registrations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceList {
-    /// The devices.
+    /// Devices, most recently used first.
     pub devices: Vec<Device>,
-    /// Registrations of apps for push notifications (XEP-0357), the newest first. Left out if there are none.
+    /// Push notification registrations (XEP-0357), newest first. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub push: Vec<PushRegistration>,
 }
 
-/// The registration of an app for push notifications.
+/// An app's push notification registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PushRegistration {
     /// Resource of the device.
     pub resource: String,
-    /// Address of the app's push service.
+    /// JID of the app's push service.
     pub service: String,
-    /// Time of the last notification. After one that was accepted, others may have followed for ten minutes. None: there
-    /// was none yet.
+    /// When the last notification was sent, or null if never. After a successful notification, this can lag by up to
+    /// ten minutes.
     pub notified_at: Option<Timestamp>,
-    /// Error of that notification. None: the service has accepted it.
+    /// Error from the last notification. Null if the service accepted it.
     pub error: Option<String>,
     /// Number of failures since the last success.
     pub failures: u64,
 }
 
-/// A client that can log in to an account, or has a session.
+/// A client installation that can log in to an account or has an active session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Device {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Device ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
-    /// Name of the device. None: unknown.
+    /// Device name, if known.
     pub name: Option<String>,
-    /// Name or URL of the client's software. None: unknown.
+    /// Name or URL of the client software, if known.
     pub software: Option<String>,
-    /// Resource of its last session.
+    /// Resource of the device's most recent session.
     pub resource: String,
-    /// Whether it has a session.
+    /// Whether the device has an active session.
     #[serde(rename = "connected")]
     pub is_connected: bool,
-    /// Whether it knows the password. Only a new password keeps it out.
+    /// Whether the device knows the account password. If so, only a password change locks it out.
     pub knows_password: bool,
-    /// Whether it has a token, with which it can log in without the password.
+    /// Whether the device has a token for logging in without the password.
     pub has_token: bool,
-    /// Whether it has a password of its own, from single sign-on.
+    /// Whether the device has its own password, issued through single sign-on.
     pub has_own_password: bool,
     /// Time of the first login.
     pub first_seen: Timestamp,
-    /// Time of the last login, or of the end of its last session.
+    /// Time of the most recent login or logout.
     pub last_seen: Timestamp,
 }
 
@@ -102,7 +102,7 @@ impl Command for ListDevices {
         ];
         Printout::table(&list.devices, headings, |device| {
             let access = match (device.knows_password, device.has_token) {
-                _ if device.has_own_password => "its own password",
+                _ if device.has_own_password => "device password",
                 (true, true) => "password, token",
                 (true, false) => "password",
                 (false, true) => "token",
@@ -121,13 +121,13 @@ impl Command for ListDevices {
     }
 }
 
-/// Log a client out: delete its token or its own password, and end its session.
+/// Log a device out: revoke its token or device password and close its session.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeDevice {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
-    /// ID from the list.
+    /// Device ID, as listed.
     #[arg(value_name = "ID")]
     pub device: String,
 }
@@ -135,7 +135,7 @@ pub struct RevokeDevice {
 /// Result of logging a device out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RevokedDevice {
-    /// Whether it knows the password. Then it can log in again until the account gets a new one.
+    /// Whether the device knows the account password, and so can log in again until the password is changed.
     pub knows_password: bool,
 }
 
@@ -160,14 +160,14 @@ impl Operation for RevokeDevice {
 impl Command for RevokeDevice {
     fn print(&self, device: &RevokedDevice) -> Printout {
         match device.knows_password {
-            true => "the device is logged out; it knows the password: set a new one to keep it out".into(),
+            true => "the device is logged out, but it knows the password; change the password to keep it out".into(),
             false => "the device is logged out".into(),
         }
     }
 }
 
 impl FoundAccount {
-    /// The devices that can log in or have a session, the last used first.
+    /// Returns the devices that can log in or have a session, most recently used first.
     pub async fn devices(&self, services: &Services) -> Result<Vec<Device>, OpsError> {
         let stored = services.storage.devices().list(self.account.id).await?;
         let has_unlisted_session = self.has_unlisted_session(services, &stored);
@@ -181,7 +181,7 @@ impl FoundAccount {
         Ok(devices.collect())
     }
 
-    /// Whether a session on any node has a resource that is not the latest one of a device.
+    /// Returns whether any node has a session whose resource matches no device's latest resource.
     fn has_unlisted_session(&self, services: &Services, devices: &[storage::Device]) -> bool {
         let Some(router) = &services.router else { return false };
         let local = router.directory().sessions(self.jid.as_str());
@@ -221,7 +221,7 @@ impl Device {
         }
     }
 
-    /// Text by which a person recognizes the device: its name, or else its software, its resource or its ID.
+    /// Returns a display name for the device, falling back from its name to its software, resource and finally ID.
     #[must_use]
     pub fn title(&self) -> &str {
         let known = self.name.as_deref().or(self.software.as_deref());

@@ -1,4 +1,4 @@
-//! An account's policy for strangers, and the messages that it holds.
+//! An account's stranger policy, and the messages held under it.
 
 use protocol::{Child, Jid, Stanza, ns};
 use storage::{AccountId, ServerClock, StrangerPolicy};
@@ -10,24 +10,24 @@ use crate::{
     operation::prelude::*,
 };
 
-/// List the senders whose messages are held for an account. The REST API also returns its policy.
+/// List the senders whose messages are held for an account. The REST API also returns the stranger policy.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowStrangers {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
-/// Policy and held messages of an account.
+/// An account's stranger policy and held messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Strangers {
-    /// The account's own policy. Null: it has that of its host.
+    /// The account's own policy. Null if it inherits the host's.
     #[schema(value_type = Option<String>)]
     pub policy: Option<StrangerPolicy>,
-    /// Policy of its host.
+    /// The host's policy.
     #[schema(value_type = String)]
     pub host_policy: StrangerPolicy,
-    /// Senders of held messages, the latest first.
+    /// Senders of held messages, most recent first.
     pub senders: Vec<HeldSender>,
 }
 
@@ -36,9 +36,9 @@ pub struct Strangers {
 pub struct HeldSender {
     /// Bare JID.
     pub jid: String,
-    /// Number of messages.
+    /// Number of held messages.
     pub messages: u64,
-    /// Time of the last one.
+    /// When the most recent message arrived.
     pub last_at: Timestamp,
 }
 
@@ -66,22 +66,22 @@ impl Command for ShowStrangers {
     }
 }
 
-/// Set the policy of an account for the messages of strangers. Its user can change it again.
+/// Set an account's policy for messages from strangers. The user can change it later.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetStrangerPolicy {
     /// Bare JID of the account.
     pub jid: String,
-    /// The policy.
+    /// New policy.
     pub body: PolicyName,
 }
 
-/// A policy for the messages of strangers.
+/// A policy for messages from strangers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = StrangerPolicy)]
 pub struct PolicyName {
-    /// `deliver`, `hold`, `refuse`; or `hold-remote` and `refuse-remote`, which deliver those of local senders. Null: an
-    /// account has the policy of its host, and a host delivers.
+    /// One of `deliver`, `hold`, `refuse`, `hold-remote` or `refuse-remote`. The last two still deliver messages from
+    /// local senders. If null, an account inherits its host's policy and a host uses `deliver`.
     pub policy: Option<String>,
 }
 
@@ -93,7 +93,7 @@ impl Operation for SetStrangerPolicy {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).after(self.body.policy.as_deref().unwrap_or("as the host").to_owned()))
+        Some(account_change(&self.jid).after(self.body.policy.as_deref().unwrap_or("host default").to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -105,49 +105,49 @@ impl Operation for SetStrangerPolicy {
 }
 
 impl PolicyName {
-    /// The policy with this name, if there is a name.
+    /// Parses the policy name, if one was given.
     pub(crate) fn parse(&self) -> Result<Option<StrangerPolicy>, OpsError> {
         self.policy.as_deref().map(parse_stranger_policy).transpose()
     }
 }
 
-/// Parses the name of a policy.
+/// Parses a stranger policy name.
 ///
 /// # Errors
-/// If there is no such policy.
+/// Fails if the name is unknown.
 pub fn parse_stranger_policy(name: &str) -> Result<StrangerPolicy, OpsError> {
     StrangerPolicy::parse(name).ok_or_else(|| {
         let names = StrangerPolicy::ALL.map(StrangerPolicy::as_str).join(", ");
-        OpsError::Field(text!("the policy for strangers must be one of these: {names}"))
+        OpsError::Field(text!("the stranger policy must be one of: {names}"))
     })
 }
 
-/// Print the held messages of one sender. Only owners may do this, and the audit log records it.
+/// Show the held messages from one sender. Requires the owner role and is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadHeldMessages {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
-    /// Address of the sender.
+    /// JID of the sender.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub sender: String,
 }
 
-/// Held messages of one sender, the oldest first.
+/// Held messages from one sender.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldMessages {
-    /// The messages.
+    /// Messages, oldest first.
     pub messages: Vec<HeldMessage>,
 }
 
 /// A held message with its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldMessage {
-    /// Time of its arrival.
+    /// When the message arrived.
     pub at: Timestamp,
-    /// Its text. Null: it has none.
+    /// Message body, if any.
     pub body: Option<String>,
-    /// The room to which it invites.
+    /// Room JID, if the message is an invitation.
     pub room: Option<String>,
     /// The complete stanza.
     pub xml: String,
@@ -181,23 +181,23 @@ impl Command for ReadHeldMessages {
     }
 }
 
-/// Held messages of one sender, or of all.
+/// Selects an account's held messages from one sender or from all senders.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ChosenMessages {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
-    /// Address of the sender. Without it, the REST API takes the messages of all senders.
+    /// JID of the sender. In the REST API, omit it to select all senders.
     #[arg(required_unless_present = "all", value_name = "ACCOUNT|DOMAIN")]
     pub sender: Option<String>,
-    /// The messages of all senders.
+    /// Select messages from all senders.
     #[serde(skip)]
     #[arg(long, conflicts_with = "sender")]
     all: bool,
 }
 
 impl ChosenMessages {
-    /// The messages for an account: those of this sender, or all.
+    /// Selects the messages held for `jid` from `sender`, or from all senders if it is `None`.
     #[must_use]
     pub fn new(jid: &str, sender: Option<&str>) -> Self {
         Self {
@@ -212,10 +212,10 @@ impl ChosenMessages {
     }
 }
 
-/// Deliver held messages, with the time at which they arrived.
+/// Deliver held messages with their original timestamps.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReleaseHeldMessages {
-    /// The messages.
+    /// Messages to deliver.
     #[serde(flatten)]
     #[command(flatten)]
     pub messages: ChosenMessages,
@@ -224,9 +224,9 @@ pub struct ReleaseHeldMessages {
 /// Result of releasing messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleasedMessages {
-    /// Number of messages that were delivered, or stored for the next client.
+    /// Number of messages delivered or added to the offline queue.
     pub delivered: u64,
-    /// Number of messages that could not be delivered now. They are still held.
+    /// Number of messages that could not be delivered and remain held.
     pub kept: u64,
 }
 
@@ -256,10 +256,10 @@ impl Command for ReleaseHeldMessages {
     }
 }
 
-/// Delete held messages. Their senders are not told.
+/// Delete held messages without notifying their senders.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DiscardHeldMessages {
-    /// The messages.
+    /// Messages to delete.
     #[serde(flatten)]
     #[command(flatten)]
     pub messages: ChosenMessages,
@@ -299,11 +299,12 @@ impl Command for DiscardHeldMessages {
 }
 
 fn messages_of(sender: Option<&str>) -> String {
-    format!("messages of {}", sender.unwrap_or("all senders"))
+    format!("messages from {}", sender.unwrap_or("all senders"))
 }
 
-/// The held messages of one account, for somebody whose permission has been checked. In its functions, `sender` is an
-/// address; none stands for all senders.
+/// An authorized handle to one account's held messages.
+///
+/// Methods that take an optional `sender` JID act on all senders if it is `None`.
 pub struct Held<'a> {
     services: &'a Services,
     jid: Jid,
@@ -311,8 +312,9 @@ pub struct Held<'a> {
 }
 
 impl<'a> Held<'a> {
-    /// The role that is needed for [`Held::own`].
+    /// Permission required for [`Held::own`].
     pub const NEEDS: Needs = Needs::Account;
+
     fn of(services: &'a Services, FoundAccount { jid, account }: FoundAccount) -> Self {
         Self {
             services,
@@ -321,10 +323,10 @@ impl<'a> Held<'a> {
         }
     }
 
-    /// The held messages of the actor's own account. What users do with them is not in the audit log.
+    /// Returns a handle to the actor's own held messages. Actions taken through it are not audited.
     ///
     /// # Errors
-    /// If the actor is no account, or the database fails.
+    /// Fails if the actor is not an account, or on a database error.
     pub async fn own(services: &'a Services, user: &Actor) -> Result<Self, OpsError> {
         let Actor::Account { jid, .. } = user else {
             return Err(user.denied(text!("the server")));
@@ -334,10 +336,10 @@ impl<'a> Held<'a> {
         Ok(Self::of(services, FoundAccount { jid, account }))
     }
 
-    /// Returns the policy, and the senders of the messages.
+    /// Returns the stranger policy and the senders of held messages.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn strangers(&self) -> Result<Strangers, OpsError> {
         let storage = &self.services.storage;
@@ -356,10 +358,10 @@ impl<'a> Held<'a> {
         })
     }
 
-    /// Sets the policy, on all nodes. Messages that are held stay so.
+    /// Sets the stranger policy on all nodes. Messages that are already held remain held.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn set_policy(&self, policy: Option<StrangerPolicy>) -> Result<(), OpsError> {
         let policies = self.services.storage.stranger_policies();
@@ -368,10 +370,10 @@ impl<'a> Held<'a> {
         Ok(())
     }
 
-    /// Returns the messages of one sender, the oldest first.
+    /// Returns the messages from one sender, oldest first.
     ///
     /// # Errors
-    /// If no message of the sender is held, or the database fails.
+    /// Fails if there are no held messages from `sender`, or on a database error.
     #[crate::boxed]
     pub async fn read(&self, sender: &str) -> Result<Vec<HeldMessage>, OpsError> {
         let peer = self.peer(Some(sender)).await?.unwrap_or_default();
@@ -382,10 +384,10 @@ impl<'a> Held<'a> {
             .collect())
     }
 
-    /// Delivers messages.
+    /// Delivers held messages.
     ///
     /// # Errors
-    /// If no message of the sender is held, no server runs, or the database fails.
+    /// Fails if there are no held messages from `sender`, if the server is not running, or on a database error.
     #[crate::boxed]
     pub async fn release(&self, sender: Option<&str>) -> Result<ReleasedMessages, OpsError> {
         let peer = self.peer(sender).await?;
@@ -394,17 +396,17 @@ impl<'a> Held<'a> {
         Ok(ReleasedMessages { delivered, kept })
     }
 
-    /// Deletes messages, and returns their number. Their senders are not told.
+    /// Deletes held messages without notifying their senders. Returns the number deleted.
     ///
     /// # Errors
-    /// If no message of the sender is held, or the database fails.
+    /// Fails if there are no held messages from `sender`, or on a database error.
     #[crate::boxed]
     pub async fn discard(&self, sender: Option<&str>) -> Result<u64, OpsError> {
         let peer = self.peer(sender).await?;
         Ok(self.services.storage.held().discard(self.id, peer.as_deref()).await?)
     }
 
-    /// The address of a sender as it is stored.
+    /// Resolves `sender` to the bare JID under which its messages are stored.
     async fn peer(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
         let Some(sender) = sender else { return Ok(None) };
         let jid = sender.trim().parse::<Jid>().ok();

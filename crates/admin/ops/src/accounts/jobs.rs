@@ -1,4 +1,4 @@
-//! Regular work for accounts.
+//! Scheduled jobs for account maintenance.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use futures_util::{StreamExt, stream};
 use super::{APPROVAL_DAYS, Registration};
 use crate::{Role, access::ListAdministrators, operation::prelude::*};
 
-/// Interval at which the iteration counts of passwords are read.
+/// Refresh interval for SCRAM iteration counts.
 const ITERATIONS_PERIOD: Duration = Duration::from_mins(10);
-/// Accounts that one message names.
+/// Maximum number of accounts listed in one notification.
 const NAMED_MAX: usize = 10;
 
 pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
@@ -35,7 +35,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             }
             Ok(Done::quietly())
         }),
-        // The index changes with the version of Unicode.
+        // The index depends on the Unicode version.
         Job::new(
             StaticText("Update the index of look-alike names"),
             24 * HOUR,
@@ -59,15 +59,16 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
     ]
 }
 
-/// Logins to accounts that do not exist imitate these counts. All servers of a cluster read them at the same times, so
-/// that they imitate the same accounts.
+/// Refreshes the iteration counts that fake credentials for nonexistent accounts are modeled on.
+///
+/// Runs are aligned to the clock so that all nodes mimic the same accounts.
 async fn read_iteration_counts(cx: Arc<Services>) -> Outcome {
     cx.authenticator.refresh_fake_credentials().await?;
     let passed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();
     Ok(Done::quietly().again_in(ITERATIONS_PERIOD - Duration::from_micros(passed.try_into()?)))
 }
 
-/// Sends chat messages about the accounts that have begun to wait for approval.
+/// Sends administrators a chat message about new accounts awaiting approval.
 async fn tell_of_waiting(cx: Arc<Services>) -> Outcome {
     let waiting = cx.take_newly_waiting().await?;
     if waiting.is_empty() {
@@ -79,11 +80,11 @@ async fn tell_of_waiting(cx: Arc<Services>) -> Outcome {
             cx.tell(&administrator.jid, &text).await;
         }
     }
-    // Strangers decide how many accounts wait.
+    // Anyone can register, so limit notifications to one per hour.
     Ok(Done::quietly().again_in(HOUR))
 }
 
-/// The message for an administrator with this role. `None` if it can approve none of the accounts.
+/// Builds the notification for an administrator, or returns `None` if `role` cannot approve any of the accounts.
 fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
     let can_approve = |jid: &&str| match role {
         Role::Owner => true,
@@ -98,8 +99,8 @@ fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
     };
     let named = Some(named.join(", ")).filter(|named| !named.is_empty())?;
     Some(format!(
-        "New accounts wait for approval: {named}{more}. Decide on the page Registrations of the console, or with \
-         hearth registration. After {APPROVAL_DAYS} days they are deleted."
+        "New accounts are awaiting approval: {named}{more}. Review them on the console's Registrations page or \
+         with hearth registration. Unapproved accounts are deleted after {APPROVAL_DAYS} days."
     ))
 }
 

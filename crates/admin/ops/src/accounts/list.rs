@@ -1,4 +1,4 @@
-//! An account as lists and pages show it.
+//! The account representation used in listings and detail views.
 
 use std::{collections::HashMap, slice};
 
@@ -14,38 +14,38 @@ pub struct Account {
     /// Bare JID.
     #[schema(example = "alice@example.org")]
     pub jid: String,
-    /// Real name in the vCard, or at its source. None: unknown.
+    /// Full name from the vCard or the authentication backend, if known.
     pub name: Option<String>,
-    /// Email address in the vCard. None: unknown.
+    /// Email address from the vCard, if known.
     pub email: Option<String>,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Last login. None: never.
+    /// Time of the last login. Null if never.
     pub last_login: Option<Timestamp>,
-    /// End of its last session. None: never.
+    /// When the last session ended. Null if never.
     pub last_logout: Option<Timestamp>,
     /// Set while the account is locked.
     pub lock: Option<AccountLock>,
-    /// Whether the account has a session, on any server.
+    /// Whether the account has a session on any node.
     pub is_online: bool,
-    /// Whether the account has a password, here or at its source of accounts.
+    /// Whether the account has a password, either locally or in its authentication backend.
     pub has_password: bool,
-    /// The last failed login. Only in the response to a request for one account.
+    /// The most recent failed login. Only included when fetching a single account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failed_login: Option<FailedLogin>,
-    /// The way in which it was created. Only in the response to a request for one account, and only if it is known.
+    /// The account's origin, if known. Only included when fetching a single account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<AccountOrigin>,
-    /// Whether it is locked until an administrator approves it.
+    /// Whether the account is locked pending approval.
     #[serde(skip)]
     pub is_waiting: bool,
-    /// Name of the source of accounts that has it. None: its password is stored here.
+    /// Name of the account's authentication backend. Omitted for accounts with a local password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Time since which that source does not let the person in.
+    /// When the authentication backend stopped accepting the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_source_at: Option<Timestamp>,
-    /// Set if its vCard has a picture: a number that is likely to change with it.
+    /// Set if the vCard has an avatar. The value is likely to change whenever the avatar does.
     #[serde(skip)]
     pub picture: Option<u64>,
 }
@@ -53,34 +53,34 @@ pub struct Account {
 /// A failed login.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailedLogin {
-    /// Its time.
+    /// Time of the attempt.
     pub at: Timestamp,
-    /// Reason, for people.
+    /// Human-readable reason for the failure.
     #[schema(value_type = String)]
     #[schema(example = "wrong password")]
     pub reason: Text,
     /// IP address of the client.
     pub address: String,
-    /// Name of the client's software. None: unknown.
+    /// Name of the client software, if known.
     pub client: Option<String>,
     /// Number of failed logins in the last hour.
     pub last_hour: u64,
 }
 
-/// A lock: nobody can log in to the account.
+/// A lock that blocks all logins to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccountLock {
     /// Reason, for other administrators.
     pub reason: Option<String>,
-    /// End of the lock. None: until it is unlocked.
+    /// When the lock expires. Null if it lasts until the account is unlocked.
     pub until: Option<Timestamp>,
 }
 
-/// Show an account, where it came from, and why its last failed login was refused.
+/// Show an account, including its origin and the reason for its last failed login.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowAccount {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -126,8 +126,8 @@ impl Command for ShowAccount {
             ("last login", or_dash(account.last_login.map(time_text))),
             ("last logout", or_dash(account.last_logout.map(time_text))),
             ("password", if account.has_password { "yes" } else { "none" }.to_owned()),
-            ("source", or_dash(account.source.clone())),
-            ("left its source", or_dash(account.left_source_at.map(time_text))),
+            ("auth backend", or_dash(account.source.clone())),
+            ("left backend", or_dash(account.left_source_at.map(time_text))),
             ("locked", or_dash(account.lock.as_ref().map(AccountLock::line))),
             (
                 "last failed login",
@@ -137,10 +137,10 @@ impl Command for ShowAccount {
     }
 }
 
-/// List the bare JIDs of the locked accounts of a host.
+/// List the bare JIDs of a host's locked accounts.
 #[derive(Debug, Default)]
 pub struct ListLockedAccounts {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
     /// Maximum number of accounts.
     pub limit: u32,
@@ -159,7 +159,7 @@ impl Operation for ListLockedAccounts {
     }
 }
 
-/// The names and pictures in the vCards of some accounts.
+/// vCard names and avatar versions, prefetched for a batch of accounts.
 pub(super) struct Cards {
     names: HashMap<AccountId, PersonNames>,
     pictures: HashMap<AccountId, u64>,
@@ -205,7 +205,7 @@ impl Account {
         }
     }
 
-    /// The lock, unless its time is over.
+    /// Returns the account's lock, unless it has expired.
     #[must_use]
     pub fn lock_in_force(&self) -> Option<&AccountLock> {
         self.lock
@@ -213,7 +213,7 @@ impl Account {
             .filter(|lock| lock.until.is_none_or(|until| Timestamp::now() < until))
     }
 
-    /// Real name and email address, or the one that is known.
+    /// Returns the full name and email address, omitting whichever is unknown.
     #[must_use]
     pub fn person(&self) -> Option<String> {
         match (&self.name, &self.email) {
@@ -222,7 +222,7 @@ impl Account {
         }
     }
 
-    /// These accounts as a command prints them.
+    /// Formats accounts as a CLI table.
     #[must_use]
     pub fn table(accounts: &[Self]) -> Printout {
         let headings = ["ACCOUNT", "CREATED", "LAST LOGIN", "PASSWORD", "LOCKED", "NAME"];

@@ -65,7 +65,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<LiftLimits>();
 }
 
-/// The entry in the audit log for a change of an account.
+/// Builds the audit entry for an account change.
 pub(crate) fn account_change(address: &str) -> Entry {
-    Entry::of(address).logged(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "an account was changed"))
+    Entry::of(address).logged(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "account changed"))
 }

@@ -1,4 +1,4 @@
-//! Offline messages of an account.
+//! Operations on an account's offline queue.
 
 use protocol::{Child, Stanza, ns};
 use storage::{LogId, ServerClock};
@@ -6,7 +6,6 @@ use storage::{LogId, ServerClock};
 use super::account_change;
 use crate::operation::prelude::*;
 
-/// Messages deleted in one step.
 const DELETED_AT_A_TIME: u32 = 1_000;
 
 /// List an account's offline messages.
@@ -14,7 +13,7 @@ const DELETED_AT_A_TIME: u32 = 1_000;
 pub struct ListOfflineMessages {
     /// Bare JID of the account.
     pub jid: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
@@ -22,28 +21,28 @@ pub struct ListOfflineMessages {
 /// A page of offline messages, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingPage {
-    /// The messages.
+    /// Messages on this page.
     pub messages: Vec<WaitingMessage>,
-    /// Number of messages on all pages.
+    /// Total number of messages across all pages.
     pub total: u64,
-    /// Their total size.
+    /// Total size of all messages, in bytes.
     pub bytes: u64,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// An offline message without its content.
+/// Metadata about an offline message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingMessage {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Message ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
-    /// Bare JID.
+    /// Bare JID of the sender.
     pub from: String,
-    /// Time of its arrival.
+    /// When the message arrived.
     pub at: Timestamp,
-    /// Its size.
+    /// Stanza size in bytes.
     pub bytes: u64,
-    /// Time after which it is not delivered any more. None: never.
+    /// When the message expires and can no longer be delivered. Null if never.
     pub expires_at: Option<Timestamp>,
 }
 
@@ -68,7 +67,7 @@ impl Operation for ListOfflineMessages {
     }
 }
 
-/// Show a message with its content. Only owners may do this, and it is recorded in the audit log.
+/// Show an offline message's content. Requires the owner role and is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ReadOfflineMessage {
     /// Bare JID of the account.
@@ -80,9 +79,9 @@ pub struct ReadOfflineMessage {
 /// An offline message with its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReadMessage {
-    /// The message.
+    /// Message metadata.
     pub message: WaitingMessage,
-    /// Its text. None: it has no text, or is encrypted.
+    /// Message body. Null if there is none or it is encrypted.
     pub body: Option<String>,
     /// The complete stanza.
     pub xml: String,
@@ -120,7 +119,7 @@ impl Operation for ReadOfflineMessage {
     }
 }
 
-/// Delete all offline messages of an account. Sessions that have already received some keep them.
+/// Delete all of an account's offline messages. Copies already sent to a session are not affected.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteOfflineMessages {
     /// Bare JID of the account.
@@ -147,7 +146,7 @@ impl Operation for DeleteOfflineMessages {
 
     async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
         let (log, id) = (cx.storage.log(), cx.account_to_change(&self.jid).await?.account.id);
-        // Messages that arrive from now on stay.
+        // Keep messages that arrive after this point.
         let last = log.next_id();
         let (mut deleted_messages, mut after) = (0, None);
         loop {

@@ -1,4 +1,4 @@
-//! The person behind an account: real name, email address and picture. All three are in its vCard.
+//! The profile data in an account's vCard: full name, email address and avatar.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,16 +8,15 @@ use storage::{AccountFilter, NewCard};
 use super::{Account, list::Cards};
 use crate::{PAGE_MAX, operation::prelude::*};
 
-/// Maximum length of a real name or an email address, in bytes.
+/// Maximum length of a full name or email address, in bytes.
 const NAME_BYTES_MAX: usize = 254;
-/// Media types of pictures that cannot contain scripts.
+/// Image media types that cannot contain scripts.
 const PICTURE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "image/webp"];
 
-/// Read the accounts with these addresses, for a page that names them. Unknown ones are left out, and those at hosts that
-/// the actor may not access.
+/// Look up a batch of accounts for display, skipping unknown JIDs and hosts that the actor cannot access.
 #[derive(Debug, Default)]
 pub struct ListPeople {
-    /// Bare or full JIDs in their prepared form. Only the first 499 count.
+    /// Normalized bare or full JIDs. Only the first 499 are used.
     pub jids: Vec<String>,
 }
 
@@ -25,7 +24,7 @@ impl Operation for ListPeople {
     const NAME: &str = "account.people";
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
-    /// The accounts by their bare JIDs.
+    /// Accounts, keyed by bare JID.
     type Output = HashMap<String, Account>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -35,17 +34,15 @@ impl Operation for ListPeople {
                 by_host.entry(domain).or_default().push(name.to_owned());
             }
         }
+
         let mut people = HashMap::new();
         for (domain, names) in by_host {
-            let Some(host) = cx
-                .storage
-                .hosts()
-                .find(domain)
-                .await?
-                .filter(|_| cx.actor.reaches(domain))
-            else {
+            let Some(host) = cx.storage.hosts().find(domain).await? else {
                 continue;
             };
+            if !cx.actor.reaches(domain) {
+                continue;
+            }
             let filter = AccountFilter {
                 among: Some(names),
                 ..AccountFilter::default()
@@ -59,7 +56,7 @@ impl Operation for ListPeople {
     }
 }
 
-/// Read the picture in an account's vCard.
+/// Read the avatar from an account's vCard.
 #[derive(Debug, Default)]
 pub struct ShowPicture {
     /// Bare JID of the account.
@@ -70,7 +67,7 @@ impl Operation for ShowPicture {
     const NAME: &str = "account.picture";
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
-    /// Media type and content. `None` if there is no picture, or if it is of a type that could contain scripts.
+    /// Media type and image data. `None` if there is no avatar or its format could contain scripts.
     type Output = Option<(&'static str, Vec<u8>)>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -83,7 +80,7 @@ impl Operation for ShowPicture {
     }
 }
 
-/// The first vCard of an account. `None` if both texts are empty.
+/// Validates the fields and builds an account's initial vCard. Returns `None` if both are empty.
 pub(crate) fn new_card(full_name: &str, email: &str) -> Result<Option<NewCard>, OpsError> {
     let (full_name, email) = (full_name.trim(), email.trim());
     for (field, text) in [("full_name", full_name), ("email", email)] {
@@ -91,7 +88,7 @@ pub(crate) fn new_card(full_name: &str, email: &str) -> Result<Option<NewCard>, 
             || text.contains(|it: char| it.is_control() || matches!(it, '\u{fffe}' | '\u{ffff}'))
         {
             let why = text!(
-                "a name or an email address has one line of at most {max} bytes",
+                "names and email addresses must be a single line of at most {max} bytes",
                 max = NAME_BYTES_MAX
             );
             return Err(OpsError::invalid(field, why));
@@ -103,9 +100,10 @@ pub(crate) fn new_card(full_name: &str, email: &str) -> Result<Option<NewCard>, 
     if !email.is_empty() && (!has_parts || email.contains(' ')) {
         return Err(OpsError::invalid(
             "email",
-            text!("write an email address such as alice@example.org"),
+            text!("enter an email address such as alice@example.org"),
         ));
     }
+
     let element = |name: &str| Element::new(name, ns::VCARD);
     let parts = [
         (!full_name.is_empty()).then(|| element("FN").text(full_name)),

@@ -1,4 +1,4 @@
-//! Passwords and account locks, as requests and exports carry them.
+//! Password and account lock types used in requests and exports.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::recovery;
 
-/// A password. `Debug` hides it; only `reveal` returns it.
+/// A plaintext password. It is redacted in `Debug` output; use `reveal` to read it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Password(String);
@@ -15,10 +15,10 @@ pub struct Password(String);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lock {
-    /// Reason, as a note for operators.
+    /// Note for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// End of the lock, in microseconds since 1970; none: no end.
+    /// Expiry as Unix time in microseconds, or `None` for an indefinite lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<i64>,
 }
@@ -33,7 +33,7 @@ impl Lock {
         }
     }
 
-    /// Lock in the form that `storage` uses.
+    /// Converts the lock to its storage representation.
     #[must_use]
     pub fn to_stored(&self) -> storage::Lock {
         storage::Lock {
@@ -44,11 +44,11 @@ impl Lock {
 }
 
 impl fmt::Display for Lock {
-    /// Format of the audit log.
+    /// Formats the lock for the audit log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("locked")?;
         if let Some(until) = self.until {
-            write!(f, " until {until} µs since 1970")?;
+            write!(f, " until {until} (Unix time in µs)")?;
         }
         match &self.reason {
             Some(reason) => write!(f, ": {reason}"),
@@ -64,13 +64,13 @@ impl Password {
         Self(password)
     }
 
-    /// Creates a random password that is easy to type.
+    /// Generates a random password that is easy to type.
     #[must_use]
     pub fn generate() -> Self {
         Self(recovery::code())
     }
 
-    /// Password in plain text.
+    /// Returns the plaintext password.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0

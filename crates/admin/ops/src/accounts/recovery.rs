@@ -3,7 +3,7 @@
 use crate::{OpsError, Services, lookup::FoundAccount};
 
 impl FoundAccount {
-    /// The only address to which a password reset link may be mailed.
+    /// Returns the only email address that may receive a password reset link, if there is one.
     pub async fn active_recovery_address(&self, services: &Services) -> Result<Option<String>, OpsError> {
         if !self.can_recover(services).await? {
             return Ok(None);
@@ -14,7 +14,9 @@ impl FoundAccount {
             .map(|stored| stored.address))
     }
 
-    /// Whether the password can be reset by email. Never for administrators: access to a mailbox must not yield a role.
+    /// Returns whether the password can be reset by email.
+    ///
+    /// Always false for administrators, because access to a mailbox must not grant a role.
     pub async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
         let Self { jid, account } = self;
         let has_mail_server = !services.mailer.settings().server.is_empty();

@@ -1,4 +1,4 @@
-//! Origins of accounts, and accounts that people have registered themselves: where they came from, and their approval.
+//! Self-registered accounts and their approval, account origins, and names reserved after deletion.
 
 use std::net::IpAddr;
 
@@ -12,65 +12,66 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Days after which an account that nobody has approved is deleted.
+/// Number of days after which an unapproved account is deleted.
 pub const APPROVAL_DAYS: u32 = 14;
 
-/// The origin of an account.
+/// Describes how an account was created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountOrigin {
-    /// `administrator`, `import`, `directory`, `invitation` (of an administrator), `user-invitation` or
+    /// One of `administrator`, `import`, `directory`, `invitation` (from an administrator), `user-invitation` or
     /// `open-registration`.
     #[schema(value_type = String)]
     #[schema(example = "open-registration")]
     pub source: OriginKind,
-    /// Person or program that made its invitation. None: it had none.
+    /// User or API client that created the invitation, if there was one.
     pub invited_by: Option<String>,
-    /// IP address from which it was registered. None: it was not, or `registration.ip_retention_days` are over.
+    /// IP address that the account was registered from. Null if it was not self-registered, or after
+    /// `registration.ip_retention_days`.
     #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
-    /// End of its lower limits. None: it is not young.
+    /// When the stricter limits for new accounts expire. Null if they do not apply.
     pub young_until: Option<Timestamp>,
 }
 
-/// List the accounts that people have registered, the newest first, as long as their IP addresses are kept.
+/// List self-registered accounts, newest first. Accounts are listed for as long as their IP address is retained.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListRegistrations {
-    /// Only accounts of this host.
+    /// Only accounts on this host.
     #[arg(long)]
     pub host: Option<String>,
-    /// Only those from this IP address or network, such as 192.0.2.0/24.
+    /// Only accounts registered from this IP address or network, such as 192.0.2.0/24.
     #[arg(long = "from", value_name = "NETWORK")]
     pub network: Option<String>,
-    /// Only accounts that wait for approval.
+    /// Only accounts awaiting approval.
     #[serde(default)]
     #[arg(long = "pending")]
     pub waiting: bool,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of registrations, the newest first.
+/// A page of registrations, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegistrationPage {
-    /// The registrations.
+    /// Registrations on this page.
     pub registrations: Vec<Registration>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// An account that its user has registered.
+/// A self-registered account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Registration {
     /// Bare JID.
     #[schema(example = "alice@example.org")]
     pub jid: String,
-    /// Time of the registration.
+    /// When the account was registered.
     pub registered_at: Timestamp,
-    /// Whether the account waits for approval.
+    /// Whether the account is awaiting approval.
     pub is_waiting: bool,
-    /// Its origin.
+    /// Details of how the account was created.
     pub origin: AccountOrigin,
 }
 
@@ -108,7 +109,7 @@ impl Command for ListRegistrations {
     fn print(&self, page: &RegistrationPage) -> Printout {
         Printout::table(
             &page.registrations,
-            ["ACCOUNT", "REGISTERED", "WAITS", "ORIGIN"],
+            ["ACCOUNT", "REGISTERED", "PENDING", "ORIGIN"],
             |it| {
                 [
                     it.jid.clone(),
@@ -121,10 +122,10 @@ impl Command for ListRegistrations {
     }
 }
 
-/// Let an account that waits for approval log in.
+/// Approve a pending registration so that the account can log in.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ApproveAccount {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -159,17 +160,17 @@ impl Command for ApproveAccount {
     }
 }
 
-/// Lets an account log in, and begins its young days. Returns `false` if it does not wait for approval.
+/// Approves an account and starts its new-account period. Returns `false` if it was not awaiting approval.
 pub(super) async fn end_waiting(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
     let now = cx.storage.now();
     let young_until = cx.authenticator.settings().registration.young_until(now);
     Ok(cx.storage.accounts().approve(account, young_until).await?)
 }
 
-/// Delete an account that waits for approval.
+/// Reject a pending registration and delete the account.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RejectAccount {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -202,10 +203,10 @@ impl Command for RejectAccount {
     }
 }
 
-/// End the lower limits of a young account.
+/// Lift the stricter limits on a new account.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct LiftLimits {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -231,36 +232,36 @@ impl Command for LiftLimits {
     const COMMAND: &str = "registration.lift-limits";
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} has the usual limits", self.jid).into()
+        format!("{} now has the standard limits", self.jid).into()
     }
 }
 
-/// List the deleted accounts of a host whose names nobody can register.
+/// List a host's deleted accounts whose names are still reserved.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListDeletedAccounts {
     /// Domain of the host.
     pub host: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of deleted accounts whose names are reserved, by name.
+/// A page of deleted accounts with reserved names, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedAccountPage {
-    /// The accounts.
+    /// Accounts on this page.
     pub accounts: Vec<DeletedAccount>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A deleted account. Nobody can register its name, for `registration.reserved_days`.
+/// A deleted account. Its name cannot be registered again for `registration.reserved_days`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedAccount {
     /// Bare JID.
     pub jid: String,
-    /// Time of the deletion.
+    /// When the account was deleted.
     pub deleted_at: Timestamp,
 }
 
@@ -303,10 +304,10 @@ impl Command for ListDeletedAccounts {
     }
 }
 
-/// Let everybody register the name of a deleted account again.
+/// Make a deleted account's name available for registration again.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReleaseAccountName {
-    /// Address, such as alice@localhost.
+    /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
@@ -321,7 +322,7 @@ impl Operation for ReleaseAccountName {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(&self.jid).logged(
-                |actor, _, account| tracing::info!(%actor, %account, "the name of a deleted account was released"),
+                |actor, _, account| tracing::info!(%actor, %account, "reserved account name released"),
             ),
         )
     }
@@ -344,23 +345,23 @@ impl Command for ReleaseAccountName {
 }
 
 impl Services {
-    /// Returns the accounts that have begun to wait for approval. They are new only once, on whatever server this is
-    /// called.
+    /// Returns pending registrations that have not been reported yet. Each is returned only once across the cluster.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn take_newly_waiting(&self) -> Result<Vec<Registration>, OpsError> {
         let rows = self.storage.accounts().take_newly_waiting().await?;
         Ok(rows.into_iter().map(|row| Registration::of(row, self.now())).collect())
     }
 
-    /// Rejects the accounts that have waited for [`APPROVAL_DAYS`]. Forgets the IP addresses of registrations, the names of
-    /// deleted accounts and the counts of young ones when their time is over. This is a job of the server; the audit log
-    /// names `actor` for the rejections.
+    /// Rejects accounts that have been pending for [`APPROVAL_DAYS`], and prunes expired registration IP addresses,
+    /// reserved names and new-account counters.
+    ///
+    /// Called from a scheduled job. The audit log attributes the rejections to `actor`.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn expire_registrations(&self, actor: &Actor) -> Result<(), OpsError> {
         let accounts = self.storage.accounts();
@@ -372,7 +373,7 @@ impl Services {
         for waiting in accounts.waiting_since(cutoff(APPROVAL_DAYS)).await? {
             match self.call(actor, RejectAccount { jid: waiting.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
-                // An administrator has decided in the meantime.
+                // Any other error means an administrator approved or rejected the account first.
                 Ok(()) | Err(_) => {}
             }
         }
@@ -392,7 +393,7 @@ impl Registration {
 }
 
 impl AccountOrigin {
-    /// The origin of an account. `None` if an earlier version has created it.
+    /// Loads an account's origin. Returns `None` if the account predates origin tracking.
     pub(super) async fn find(cx: Call<'_>, account: AccountId) -> Result<Option<Self>, OpsError> {
         let address = cx.storage.accounts().registration(account).await?.map(|it| it.address);
         let origin = cx.storage.accounts().origin(account).await?;
@@ -408,29 +409,29 @@ impl AccountOrigin {
         }
     }
 
-    /// The origin in one line.
+    /// Formats the origin as one line of CLI output.
     pub(super) fn line(&self) -> String {
         let parts = [
             Some(self.source.word().to_owned()),
             self.invited_by.as_ref().map(|by| format!("by {by}")),
             self.address.map(|address| format!("from {address}")),
             self.young_until
-                .map(|until| format!("young until {}", time_text(until))),
+                .map(|until| format!("new account until {}", time_text(until))),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 }
 
-/// An address with a prefix means its network, whatever the bits after the prefix are.
+/// Parses an IP address or CIDR network, ignoring any host bits.
 fn parse_network(text: &str) -> Result<Network, OpsError> {
     match text.parse() {
         Ok(network) | Err(transport::NetworkError::HostBits(_, network)) => Ok(network),
         Err(_) => Err(OpsError::Field(text!(
-            "write an IP address, or a network such as 192.0.2.0/24"
+            "enter an IP address or a network such as 192.0.2.0/24"
         ))),
     }
 }
 
 fn not_waiting(found: &FoundAccount) -> OpsError {
-    OpsError::Refused(text!("{account} is not waiting for approval", account = &found.jid))
+    OpsError::Refused(text!("{account} is not awaiting approval", account = &found.jid))
 }

@@ -1,4 +1,4 @@
-//! Lists of accounts, with filters, and the search for them.
+//! Listing, filtering and searching accounts.
 
 use std::collections::BTreeSet;
 
@@ -7,17 +7,17 @@ use storage::{AccountFilter, AccountId, Cursor, Host, HostId, LoginFilter};
 use super::{Account, list::Cards};
 use crate::{lookup::prepared_or_same, operation::prelude::*, sources::Source};
 
-/// Maximum of [`AccountSelection::inactive_days`].
+/// Upper bound for [`AccountSelection::inactive_days`].
 const INACTIVE_DAYS_MAX: u32 = 36_500;
 
-/// Filters for accounts. An account must pass all that are set.
+/// Account filters. An account must match every filter that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 pub struct AccountSelection {
-    /// Only locked accounts, and those that wait for approval.
+    /// Only accounts that are locked or awaiting approval.
     #[serde(default)]
     #[arg(long)]
     pub locked: bool,
-    /// Only accounts that have a session.
+    /// Only accounts with an active session.
     #[serde(default)]
     #[arg(long)]
     pub online: bool,
@@ -25,18 +25,18 @@ pub struct AccountSelection {
     #[serde(default)]
     #[arg(long)]
     pub never_logged_in: bool,
-    /// Only accounts that are older than this number of days, and have had no session in that time.
+    /// Only accounts that have had no session for this many days and are at least that old.
     #[arg(long, value_name = "DAYS")]
     pub inactive_days: Option<u32>,
     /// Only members of this group.
     #[arg(long)]
     pub group: Option<String>,
-    /// Only accounts of this source of accounts. `local`: those that have none.
+    /// Only accounts from this authentication backend. Use `local` for accounts without one.
     #[arg(long = "auth-backend", value_name = "NAME")]
     pub source: Option<String>,
 }
 
-/// Sort order of accounts.
+/// Sort order for account listings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AccountOrder {
@@ -49,25 +49,25 @@ pub enum AccountOrder {
     LastLogin,
 }
 
-/// List the accounts of one host.
+/// List a host's accounts.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListAccounts {
-    /// The host. Default: the first one that the token may access.
+    /// Domain of the host. Defaults to the first host that the token can access.
     pub host: Option<String>,
-    /// Only user names with this prefix.
+    /// Only usernames with this prefix.
     #[serde(default)]
     pub prefix: String,
     /// Sort order. Default: by name.
     #[serde(default)]
     #[schema(inline)]
     pub order: AccountOrder,
-    /// Descending order.
+    /// Sort in descending order.
     #[serde(default)]
     pub descending: bool,
-    /// Further filters.
+    /// Additional filters.
     #[serde(flatten)]
     pub selection: AccountSelection,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
@@ -75,9 +75,9 @@ pub struct ListAccounts {
 /// A page of accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountPage {
-    /// The accounts.
+    /// Accounts on this page.
     pub accounts: Vec<Account>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
@@ -106,7 +106,7 @@ impl Operation for ListAccounts {
 }
 
 impl ListAccounts {
-    /// The order, the prefix and the start of the page.
+    /// Builds a storage filter from the sort order, prefix and cursor.
     pub fn filter(&self) -> Result<AccountFilter, OpsError> {
         Ok(AccountFilter {
             prefix: self.prefix.trim().to_lowercase(),
@@ -115,16 +115,16 @@ impl ListAccounts {
     }
 }
 
-/// Find accounts by a part of their address, real name or email address, on all hosts.
+/// Search all hosts for accounts by JID, full name or email address.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct FindAccounts {
-    /// Part of the user name, real name or email address, in any case; with an @, also of the account's address.
+    /// Case-insensitive substring of the username, full name or email address. Text containing @ also matches the JID.
     #[serde(default)]
     pub text: String,
-    /// The host. Default: all hosts that the token may access.
+    /// Host to search. Defaults to all hosts that the token can access.
     #[arg(skip)]
     pub host: Option<String>,
-    /// Whether a host with many accounts is searched only at the beginnings of names, which needs no read of them all.
+    /// Whether to match only name prefixes on large hosts, which avoids a full scan.
     #[serde(skip)]
     #[arg(skip)]
     pub is_quick: bool,
@@ -136,28 +136,28 @@ pub struct FindAccounts {
     #[serde(skip)]
     #[arg(skip)]
     pub descending: bool,
-    /// Further filters.
+    /// Additional filters.
     #[serde(flatten)]
     #[command(flatten)]
     pub selection: AccountSelection,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of found accounts, by host and name.
+/// A page of matching accounts, sorted by host and name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FoundAccounts {
-    /// The accounts.
+    /// Accounts on this page.
     pub accounts: Vec<Account>,
-    /// Number of found accounts on all pages. At most 10,000 are counted at each host.
+    /// Total number of matches across all pages, counting at most 10,000 per host.
     pub total: usize,
     /// Whether more accounts match than were counted.
     pub is_cut: bool,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
-    /// Whether a host was searched only at the beginnings of names.
+    /// Whether any host was searched by name prefix only.
     #[serde(skip)]
     pub was_quick: bool,
 }
@@ -173,6 +173,7 @@ impl Operation for FindAccounts {
         let (size, accounts) = (self.page.size()?, cx.storage.accounts());
         let (first_host, start) = self.start()?;
         let hosts = self.filters(cx, &start).await?;
+
         let (mut found, mut stored) = (FoundAccounts::default(), Vec::new());
         for (host, filter) in &hosts {
             let counted = match filter.text.is_empty() && self.selection == AccountSelection::default() {
@@ -185,7 +186,7 @@ impl Operation for FindAccounts {
             };
             found.total += usize::try_from(counted).unwrap_or_default();
             found.was_quick |= filter.is_text_at_start;
-            // By name, the hosts follow each other.
+            // When sorting by name, results are grouped by host, so skip the hosts before the cursor.
             let after = match first_host {
                 Some(first) if host.id.get() == first => start.after.clone(),
                 Some(first) if (host.id.get() < first) != self.descending => continue,
@@ -205,6 +206,7 @@ impl Operation for FindAccounts {
                     .await?,
             );
         }
+
         stored.sort_by_cached_key(|account| (self.host_in_cursor(account), start.cursor(account)));
         if self.descending {
             stored.reverse();
@@ -213,6 +215,7 @@ impl Operation for FindAccounts {
             let host = self.host_in_cursor(last).map(|host| format!("@{host}"));
             format_cursor(&start.cursor(last)) + &host.unwrap_or_default()
         });
+
         let cards = Cards::read(cx, &stored).await?;
         found.accounts.extend(stored.iter().filter_map(|account| {
             let (host, _) = hosts.iter().find(|(host, _)| host.id == account.host)?;
@@ -229,7 +232,7 @@ impl Command for FindAccounts {
 }
 
 impl FindAccounts {
-    /// The start of the page. In the order by name, it is at a host.
+    /// Parses the page cursor into a filter. When sorting by name, also returns the ID of the host to resume at.
     fn start(&self) -> Result<(Option<i64>, AccountFilter), OpsError> {
         let (after, host) = match (self.page.after.as_str(), self.order) {
             (after, AccountOrder::Name) if !after.is_empty() => {
@@ -245,7 +248,7 @@ impl FindAccounts {
         (self.order == AccountOrder::Name).then_some(account.host.get())
     }
 
-    /// The hosts to search, each with its filter.
+    /// Returns the hosts to search, each with its own filter.
     async fn filters(&self, cx: Call<'_>, start: &AccountFilter) -> Result<Vec<(Host, AccountFilter)>, OpsError> {
         let (text, mut filters) = (needle(&self.text), Vec::new());
         for host in hosts(cx, self.host.as_deref()).await? {
@@ -267,10 +270,10 @@ impl FindAccounts {
     }
 }
 
-/// List the names of the groups by which accounts can be filtered, sorted.
+/// List the group names available as account filters, in sorted order.
 #[derive(Debug, Default)]
 pub struct ListGroupNames {
-    /// The host. Default: all hosts that the actor may access.
+    /// Domain of the host. Defaults to all hosts that the actor can access.
     pub host: Option<String>,
 }
 
@@ -289,7 +292,7 @@ impl Operation for ListGroupNames {
     }
 }
 
-/// The requested host, or all that the actor may access.
+/// Returns the requested host, or all hosts that the actor can access.
 async fn hosts(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<Host>, OpsError> {
     let only = cx.only_host(requested.map(prepared_or_same).as_deref()).await?;
     let mut hosts = cx.storage.hosts().list().await?;
@@ -298,7 +301,7 @@ async fn hosts(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<Host>, OpsEr
 }
 
 impl AccountSelection {
-    /// Adds these filters to one for a host. `None` if the host does not have the group.
+    /// Merges this selection into `filter` for one host. Returns `None` if the selected group does not exist there.
     async fn apply(
         &self,
         cx: Call<'_>,
@@ -310,14 +313,14 @@ impl AccountSelection {
             (false, None) => None,
             (true, None) => Some(LoginFilter::Never),
             (false, Some(days @ 1..=INACTIVE_DAYS_MAX)) => {
-                // Their last login may be long ago.
+                // An online account is active even if its last login was long ago.
                 filter.except = cx.sessions.online_at(domain);
                 // Administrators delete accounts from this list, so a clock jump must not put everyone on it.
                 let now = cx.storage.clock().content_time();
                 Some(LoginFilter::NotSince(storage::earlier(now, storage::days(days))))
             }
             (true, Some(_)) => {
-                let why = text!("choose either accounts that have never logged in, or inactive ones");
+                let why = text!("choose either inactive accounts or accounts that have never logged in");
                 return Err(OpsError::invalid("inactive_days", why));
             }
             (false, Some(number)) => {
@@ -346,7 +349,7 @@ impl AccountSelection {
 }
 
 impl AccountOrder {
-    /// The filter for all accounts in this order, after a cursor.
+    /// Builds a filter that matches all accounts in this order, starting after the given cursor.
     fn filter(self, is_descending: bool, after: &str) -> Result<AccountFilter, OpsError> {
         Ok(AccountFilter {
             order: match self {
@@ -365,7 +368,6 @@ impl AccountOrder {
     }
 }
 
-/// Cursor as text.
 fn format_cursor(cursor: &Cursor) -> String {
     match cursor {
         Cursor::Name(name) => name.clone(),
@@ -381,7 +383,7 @@ fn parse_cursor(text: &str) -> Option<Cursor> {
     ))
 }
 
-/// Text for the database: names are stored in lower case, and an address may have been copied with its resource.
+/// Normalizes a search term: lowercases it to match stored names, and strips the resource from a pasted full JID.
 fn needle(text: &str) -> String {
     let address = match text.split_once('/') {
         Some((address, _resource)) if address.contains('@') => address,

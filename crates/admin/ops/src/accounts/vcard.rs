@@ -5,7 +5,7 @@ use protocol::{Element, ns, stream::tree};
 use super::account_change;
 use crate::operation::prelude::*;
 
-/// Element of each field, and its child element if the value is in one.
+/// For each editable field, its element and the child element that holds the value (empty if there is none).
 const FIELDS: [(&str, &str); 9] = [
     ("FN", ""),
     ("NICKNAME", ""),
@@ -28,22 +28,22 @@ pub struct ShowVcard {
 /// A vCard.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Vcard {
-    /// The fields that can be changed.
+    /// Editable fields.
     pub fields: VcardFields,
     /// Whether the account has a vCard.
     pub exists: bool,
-    /// Media type of the photo. None: no photo.
+    /// Media type of the photo, if there is one.
     pub photo_type: Option<String>,
-    /// Names of further elements, which changes do not touch.
+    /// Names of the remaining elements, which edits preserve.
     pub others: Vec<String>,
-    /// Total size.
+    /// Total size in bytes.
     pub bytes: u64,
-    /// Size of the photo in base64.
+    /// Size of the base64-encoded photo, in bytes.
     #[serde(skip)]
     pub photo_bytes: u64,
 }
 
-/// The fields that can be changed here. Empty: not set.
+/// Editable vCard fields. An empty string means the field is not set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct VcardFields {
@@ -84,7 +84,7 @@ impl Operation for ShowVcard {
     }
 }
 
-/// Change an account's vCard. Fields that are left out are emptied. Elements without a field here stay as they are.
+/// Update an account's vCard. Omitted fields are cleared, and elements with no corresponding field are preserved.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetVcard {
     /// Bare JID of the account.
@@ -112,7 +112,7 @@ impl Operation for SetVcard {
 }
 
 impl crate::lookup::FoundAccount {
-    /// Changes the fields of the vCard, as the account's own client would.
+    /// Updates the vCard fields as if the account's own client had done so.
     pub(crate) async fn change_vcard(
         &self,
         services: &Services,
@@ -168,8 +168,9 @@ impl VcardFields {
         }
     }
 
-    /// Returns the vCard with these values. An element whose value did not change is copied whole: an EMAIL has more
-    /// children than the address.
+    /// Returns a copy of `card` with these values applied.
+    ///
+    /// Unchanged elements are copied whole, because an element such as `EMAIL` can have children besides its value.
     fn put_into(&self, card: &Element) -> Element {
         let before = Self::read(card);
         let mut parts: Vec<Element> = card.elements().cloned().collect();

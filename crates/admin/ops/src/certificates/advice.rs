@@ -1,4 +1,4 @@
-//! Assessment of the certificate of a host.
+//! Health checks for a host's certificate, with advice on fixing any problems.
 
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::{CertificateSource, ChainTrust, Expiry, HostCertificate};
 use crate::server::covers;
 
-/// Severity of a state.
+/// Severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -18,12 +18,12 @@ pub enum Severity {
     Good,
     /// Needs attention soon.
     Warn,
-    /// Does not work.
+    /// Broken.
     Bad,
 }
 
 impl Severity {
-    /// A text about a certificate with this severity, as a command prints it.
+    /// Prefixes `text` with this severity for CLI output.
     pub fn label(self, text: &impl Display) -> String {
         match self {
             Self::Good => text.to_string(),
@@ -34,23 +34,23 @@ impl Severity {
 }
 
 impl HostCertificate {
-    /// Whether the certificate is valid for this name.
+    /// Returns whether the certificate is valid for `name`.
     #[must_use]
     pub fn covers(&self, name: &str) -> bool {
         let names = self.chain.first().into_iter().flat_map(|leaf| &leaf.names);
         names.into_iter().any(|known| covers(known, name))
     }
 
-    /// Days until expiry at the time `now`; negative if expired, none if there is no certificate.
+    /// Returns the number of days until expiry (negative once expired), or `None` if there is no certificate.
     #[must_use]
     pub fn days_left(&self, now: Timestamp) -> Option<i64> {
-        // A chain is valid only until its first certificate expires.
+        // A chain expires as soon as any of its certificates does.
         let end = self.chain.iter().map(|certificate| certificate.not_after).min()?;
         let day = SignedDuration::from_hours(24).as_nanos();
         i64::try_from(end.duration_since(now).as_nanos().div_euclid(day)).ok()
     }
 
-    /// Urgency of the renewal at the time `now`.
+    /// Returns how urgently the certificate needs renewing.
     #[must_use]
     pub fn expiry_severity(&self, now: Timestamp) -> Severity {
         let is_ordered = self.source == CertificateSource::Acme;
@@ -61,7 +61,7 @@ impl HostCertificate {
         ends.map(|expiry| expiry.severity(now)).max().unwrap_or(Severity::Good)
     }
 
-    /// Describes the certificate at the time `now`; worst problem first.
+    /// Describes the certificate's status and problems, most severe first.
     #[must_use]
     pub fn advice(&self, now: Timestamp) -> Vec<(Severity, Text)> {
         let mut advice = vec![self.validity(now)];
@@ -70,7 +70,7 @@ impl HostCertificate {
         }
         if !self.covers_host {
             let why = text!(
-                "is not valid for {host}: clients and other servers refuse it",
+                "is not valid for {host}: clients and remote servers will reject it",
                 host = self.host
             );
             advice.push((Severity::Bad, why));
@@ -80,25 +80,27 @@ impl HostCertificate {
             ChainTrust::Complete => {}
             ChainTrust::SelfSigned => advice.push((
                 Severity::Warn,
-                text!("self-signed: clients ask whether to trust it, other servers refuse it"),
+                text!("self-signed: clients will ask whether to trust it, and remote servers will reject it"),
             )),
             ChainTrust::Incomplete(issuer) => advice.push((
                 Severity::Warn,
                 text!(
-                    "the chain ends at {issuer}, which this machine does not trust. Unless this is your own \
-                     certificate authority, import the chain with its intermediate certificates"
+                    "the chain ends at {issuer}, which this machine does not trust. Unless this is your own CA, \
+                     import the chain with its intermediate certificates"
                 ),
             )),
             ChainTrust::Unknown => advice.push((
                 Severity::Warn,
-                text!("cannot check whether the chain is complete: this machine has no list of trusted authorities"),
+                text!("cannot check whether the chain is complete: this machine has no list of trusted CAs"),
             )),
         }
         advice.sort_by_key(|(severity, _)| std::cmp::Reverse(*severity));
         advice
     }
 
-    /// Warning about services that the certificate does not name. Other servers refuse a self-signed one anyway.
+    /// Returns a warning about service domains that the certificate does not cover.
+    ///
+    /// Skipped for self-signed certificates, which remote servers reject anyway.
     fn uncovered(&self) -> Option<Text> {
         if self.uncovered_services.is_empty() || self.trust == ChainTrust::SelfSigned {
             return None;
@@ -106,14 +108,14 @@ impl HostCertificate {
         let names = self.uncovered_services.join(", ");
         Some(match self.source {
             CertificateSource::Acme => text!(
-                "is not valid for {names}, so other servers may refuse to connect. Point these names to this server \
+                "is not valid for {names}, so remote servers may fail to connect. Point these names at this server \
                  in DNS, then order the certificate again"
             ),
-            _ => text!("is not valid for {names}, so other servers may refuse to connect"),
+            _ => text!("is not valid for {names}, so remote servers may fail to connect"),
         })
     }
 
-    /// Severity of the worst problem.
+    /// Returns the severity of the worst problem.
     #[must_use]
     pub fn severity(&self, now: Timestamp) -> Severity {
         self.advice(now)
@@ -123,7 +125,7 @@ impl HostCertificate {
 
     fn validity(&self, now: Timestamp) -> (Severity, Text) {
         let Some(days) = self.days_left(now) else {
-            let why = text!("no certificate for this host: clients are offered a different certificate and refuse it");
+            let why = text!("no certificate for this host: clients are offered a different certificate and will reject it");
             return (Severity::Bad, why);
         };
         let is_early = self.chain.iter().any(|certificate| now < certificate.not_before);
@@ -132,7 +134,7 @@ impl HostCertificate {
         }
         let severity = self.expiry_severity(now);
         let state = match (severity, days) {
-            (_, ..=-1) => text!("has expired and clients refuse it: renew it now"),
+            (_, ..=-1) => text!("has expired and clients will reject it: renew it now"),
             (Severity::Good, 0 | 1) => text!("valid for less than two days, and renewed automatically"),
             (Severity::Good, _) => text!("valid for {days} days"),
             (_, 0) => text!("expires today: renew it now"),

@@ -1,25 +1,27 @@
-//! Times from which the end of a certificate is a problem. Pages, checks, log and metrics all use them.
+//! Certificate expiry thresholds, shared by the console, health checks, logs and metrics.
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::Severity;
 
-/// Time before the end at which warnings begin: enough to get a new certificate from any authority.
+/// Warnings start this long before expiry, which is enough time to get a new certificate from any CA.
 const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Time before the end at which the renewal is urgent.
+/// Renewal becomes urgent this long before expiry.
 const URGENT_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Times before the end of a certificate.
+/// The warning thresholds for one certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
-    /// Start of the warnings.
+    /// When warnings start.
     pub warns_at: Timestamp,
     urgent_at: Timestamp,
 }
 
 impl Expiry {
-    /// Times for a certificate with this validity. `is_ordered`: the server has got it by ACME. It renews such a
-    /// certificate when a third of the lifetime is left, so only a later time is a problem.
+    /// Computes the thresholds for a validity period.
+    ///
+    /// ACME certificates are renewed automatically with a third of their lifetime left, so their thresholds fall after
+    /// that point.
     #[must_use]
     pub fn of(not_before: Timestamp, not_after: Timestamp, is_ordered: bool) -> Self {
         let lifetime = not_after.duration_since(not_before);
@@ -33,7 +35,7 @@ impl Expiry {
         }
     }
 
-    /// Severity at the time `now`.
+    /// Returns the severity as of `now`.
     #[must_use]
     pub fn severity(self, now: Timestamp) -> Severity {
         if now > self.urgent_at {

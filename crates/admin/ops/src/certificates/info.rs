@@ -1,5 +1,7 @@
-//! Data types for certificates. All of them are sent between nodes: append, never reorder. Times are microseconds since
-//! 1970.
+//! Certificate data types.
+//!
+//! These are sent between nodes, so only append fields and variants; never reorder them. Timestamps are encoded as Unix
+//! time in microseconds.
 
 use crate::accounts::Password;
 use crate::operation::micros;
@@ -9,22 +11,22 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Certificate that a server presents for one of its hosts.
+/// The certificate that a node presents for one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostCertificate {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
     /// Origin of the certificate.
     pub source: CertificateSource,
-    /// Certificate chain, the server's own certificate first; empty if the server has none for this host.
+    /// Certificate chain, leaf first. Empty if the node has no certificate for this host.
     pub chain: Vec<CertificateFacts>,
-    /// Whether the certificate names the host, as clients and other servers check (RFC 6120 §13.7.2).
+    /// Whether the certificate passes the identity check that clients and remote servers apply (RFC 6120 §13.7.2).
     pub covers_host: bool,
-    /// Trust in the issuer of the chain.
+    /// Whether the chain leads to a trusted CA.
     pub trust: ChainTrust,
-    /// Signing request that has no certificate yet.
+    /// Pending certificate signing request (CSR), if any.
     pub request: Option<RequestInfo>,
-    /// Domains of the host's services that the certificate does not name. Not sent between nodes: each one finds them.
+    /// The host's service domains that the certificate does not cover. Computed locally, not sent between nodes.
     #[serde(skip)]
     pub uncovered_services: Vec<String>,
 }
@@ -33,34 +35,35 @@ pub struct HostCertificate {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CertificateSource {
-    /// Self-signed by the server.
+    /// Automatically generated and self-signed.
     #[default]
     Made,
-    /// Imported by an operator, or self-signed at an operator's request.
+    /// Imported by an administrator, or self-signed at their request.
     PutIn,
-    /// File named in the configuration, and changed only there. The value is the file and line, variable or flag.
+    /// Loaded from a file named in the configuration, and only changeable there. Holds the location of that setting: a
+    /// file and line, environment variable or flag.
     Configuration(String),
-    /// Ordered automatically from an authority (RFC 8555). Servers report [`CertificateSource::PutIn`] for these; only
-    /// the database tells them apart.
+    /// Obtained automatically through ACME (RFC 8555). Nodes report these as [`CertificateSource::PutIn`]; only the
+    /// database distinguishes the two.
     Acme,
 }
 
-/// Trust in the issuer of a certificate chain.
+/// The result of checking a certificate chain against the trust store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ChainTrust {
-    /// Unknown: this machine has no list of trusted authorities.
+    /// This machine has no trust store.
     #[default]
     Unknown,
     /// The certificate is self-signed.
     SelfSigned,
-    /// The chain leads to an authority that this machine trusts.
+    /// The chain leads to a CA that this machine trusts.
     Complete,
-    /// The chain does not lead to a trusted authority. The value is the issuer of its last certificate.
+    /// The chain does not lead to a trusted CA. Holds the last certificate's issuer.
     Incomplete(String),
 }
 
-/// Data of one certificate.
+/// Details of an X.509 certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = CertificateInfo)]
 pub struct CertificateFacts {
@@ -72,72 +75,72 @@ pub struct CertificateFacts {
     pub serial: String,
     /// Domain names in the certificate.
     pub names: Vec<String>,
-    /// Start of validity.
+    /// Start of the validity period.
     #[serde(with = "micros")]
     pub not_before: Timestamp,
-    /// End of validity.
+    /// End of the validity period.
     #[serde(with = "micros")]
     pub not_after: Timestamp,
-    /// Type and size of the key.
+    /// Key type and size.
     pub key: String,
     /// Signature algorithm.
     pub signature: String,
-    /// SHA-256 of the certificate.
+    /// SHA-256 fingerprint.
     #[serde(rename = "fingerprint_sha256")]
     pub fingerprint: String,
     /// Whether the certificate is self-signed.
     pub is_self_signed: bool,
 }
 
-/// A signing request that has no certificate yet.
+/// A pending certificate signing request (CSR).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestInfo {
-    /// Request as PEM (RFC 2986), for the authority.
+    /// PEM-encoded CSR (RFC 2986) to submit to the CA.
     pub pem: String,
     /// Creation time.
     #[serde(with = "micros")]
     pub made_at: Timestamp,
 }
 
-/// List of the certificates that an authority has revoked (RFC 5280 §5).
+/// Summary of a certificate revocation list (CRL, RFC 5280 §5).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationListInfo {
-    /// Name of the authority.
+    /// Name of the issuing CA.
     pub issuer: String,
-    /// Time of issue.
+    /// When the CRL was issued.
     #[serde(with = "micros")]
     pub issued_at: Timestamp,
-    /// Time by which the authority issues the next list.
+    /// When the next CRL is due.
     #[serde(with = "micros::optional")]
     pub next_at: Option<Timestamp>,
     /// Number of revoked certificates.
     pub certificates: u64,
-    /// The certificates that were revoked last.
+    /// The most recently revoked certificates.
     pub latest: Vec<RevokedCertificate>,
 }
 
-/// A certificate in a revocation list.
+/// A CRL entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedCertificate {
     /// Serial number in hexadecimal.
     pub serial: String,
-    /// Time of the revocation.
+    /// When the certificate was revoked.
     #[serde(with = "micros")]
     pub at: Timestamp,
 }
 
-/// Contents of a new signing request.
+/// Parameters for a new CSR. Empty subject fields are omitted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsrRequest {
-    /// Host of the future certificate.
+    /// Host to request the certificate for.
     pub host: String,
-    /// Further names, such as the server's own name in DNS.
+    /// Additional DNS names, such as the machine's hostname.
     #[serde(default)]
     pub names: Vec<String>,
-    /// Type of the new key.
+    /// Type of key to generate.
     #[serde(default)]
     pub key: KeyAlgorithm,
-    /// Organization; like all empty fields, left out if empty.
+    /// Organization name.
     #[serde(default)]
     pub organization: String,
     /// Organizational unit.
@@ -149,22 +152,22 @@ pub struct CsrRequest {
     /// State or province.
     #[serde(default)]
     pub state: String,
-    /// Country code of two letters.
+    /// Two-letter country code.
     #[serde(default)]
     pub country: String,
 }
 
-/// Types of keys that the server can create.
+/// Key types that the server can generate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[schema(as = KeyName)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyAlgorithm {
-    /// ECDSA on P-256.
+    /// ECDSA with P-256.
     #[default]
     EcdsaP256,
-    /// ECDSA on P-384.
+    /// ECDSA with P-384.
     EcdsaP384,
-    /// RSA of 3072 bits.
+    /// 3072-bit RSA.
     #[serde(rename = "rsa-3072")]
     #[value(name = "rsa-3072")]
     Rsa3072,
@@ -173,58 +176,58 @@ pub enum KeyAlgorithm {
 /// Certificate chain to import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportRequest {
-    /// Host of the certificate; none: all hosts that it names.
+    /// Host to install the certificate for, or `None` for every host that it covers.
     pub host: Option<String>,
-    /// Chain as PEM: the server's certificate first, each followed by its issuer.
+    /// PEM-encoded chain, leaf first, with each certificate followed by its issuer.
     pub chain: String,
-    /// Private key as PEM; none: the key of the open signing request, or the present key.
+    /// PEM-encoded private key. If `None`, the pending CSR's key or the current key is used.
     pub key: Option<Password>,
 }
 
-/// Request to a server about its certificates.
+/// A certificate management request to a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum CertificateAction {
     /// List the certificates.
     List,
-    /// Import a certificate and use it.
+    /// Import and install a certificate.
     Import(ImportRequest),
-    /// Create a self-signed certificate for this host and use it.
+    /// Generate and install a self-signed certificate for this host.
     SelfSigned(String),
-    /// Create a signing request.
+    /// Create a CSR.
     Request(CsrRequest),
-    /// List the revoked certificates of clients and other servers.
+    /// List revoked client and remote server certificates.
     Revocations,
 }
 
 /// Result of a [`CertificateAction`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum CertificateAnswer {
-    /// Certificate of each host.
+    /// Each host's certificate.
     Hosts(Vec<HostCertificate>),
     /// A certificate was installed.
     Installed {
-        /// Hosts that use the certificate now.
+        /// Hosts that now use the certificate.
         hosts: Vec<String>,
-        /// SHA-256 of the certificate.
+        /// SHA-256 fingerprint.
         fingerprint: String,
     },
-    /// Signing request, PEM.
+    /// A PEM-encoded CSR.
     Request(String),
-    /// Revocation lists of authorities.
+    /// The CAs' revocation lists.
     Revocations(Vec<RevocationListInfo>),
 }
 
-/// Reason why a [`CertificateAction`] was refused.
+/// The error returned when a [`CertificateAction`] is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateRefusal {
-    /// Field with the error: `host`, `names`, `country`, `chain` or `key`; empty if it is not about a field.
+    /// The invalid field: `host`, `names`, `country`, `chain` or `key`. Empty if the error is not field-specific.
     pub field: String,
-    /// Error and remedy, as a clause.
+    /// The problem and how to fix it, as a sentence fragment.
     pub why: Text,
 }
 
 impl CertificateRefusal {
-    /// Error about a field.
+    /// Creates an error for `field`.
     #[must_use]
     pub fn of(field: &str, why: impl Into<Text>) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Certificate descriptions that cluster requests and the server status carry. The crate `certificates` has the operations.
+//! Certificate types used in cluster requests and the server status. The operations live in the `certificates` crate.
 
 mod advice;
 mod expiry;

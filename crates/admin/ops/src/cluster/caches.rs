@@ -1,20 +1,20 @@
-//! Clustered caches, and their entries.
+//! Inspecting and clearing clustered caches.
 
 use super::{CacheInfo, nodes::existing_node};
 use crate::operation::micros;
 use crate::operation::prelude::*;
 
-/// List the clustered caches, as one server sees them.
+/// List the clustered caches as seen by one node.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListCaches {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
 }
 
-/// Clustered caches, as one server sees them.
+/// The clustered caches as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CacheList {
-    /// The caches, by name.
+    /// Caches, sorted by name.
     pub caches: Vec<CacheInfo>,
 }
 
@@ -40,56 +40,56 @@ impl Operation for ListCaches {
     }
 }
 
-/// List the entries of a cache, as one server sees them.
+/// List a cache's entries as seen by one node.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListCacheEntries {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
     /// The cache's name.
     pub cache: String,
-    /// Only entries with this text in their key or value, case-sensitively.
+    /// Only entries whose key or value contains this text (case-sensitive).
     #[serde(default)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of a cache's entries, by key.
+/// A page of cache entries, sorted by key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EntryPage {
-    /// The entries.
+    /// Entries on this page.
     pub entries: Vec<EntryInfo>,
-    /// Number of matching entries on all pages.
+    /// Total number of matching entries across all pages.
     pub total: u64,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A cache entry as readable text, without secrets.
+/// A cache entry in human-readable form, with secrets redacted.
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Entry)]
 pub struct EntryInfo {
-    /// Key.
+    /// The key, rendered as text.
     pub key: String,
-    /// Value.
+    /// The value, rendered as text.
     pub value: String,
-    /// Node number of the server that owns it. None: no owner.
+    /// ID of the node that owns the entry, if any.
     pub owner: Option<u64>,
     /// Expiry time.
     #[serde(default, with = "micros::optional")]
     pub until: Option<Timestamp>,
-    /// Size of key and value.
+    /// Combined size of the key and value, in bytes.
     pub bytes: u64,
 }
 
-/// Filter and page for cache entries. Sent between nodes: append, never reorder.
+/// A query for one page of cache entries. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntriesFilter {
     /// Name of the cache.
     pub cache: String,
-    /// Text to find in the key or value, case-sensitive; empty: all.
+    /// Case-sensitive substring of the key or value. Empty matches all entries.
     pub text: String,
     /// Last key of the previous page.
     pub after: String,
@@ -100,9 +100,9 @@ pub struct EntriesFilter {
 /// Page of cache entries. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntriesPage {
-    /// Number of matching entries on all pages.
+    /// Total number of matching entries across all pages.
     pub total: u64,
-    /// Entries by key.
+    /// Entries, sorted by key.
     pub entries: Vec<EntryInfo>,
     /// Whether there is another page.
     pub has_more: bool,
@@ -134,10 +134,10 @@ impl Operation for ListCacheEntries {
     }
 }
 
-/// Remove all entries of a cache, on all servers.
+/// Clear a cache on all nodes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ClearCache {
-    /// Its name.
+    /// Name of the cache.
     pub cache: String,
 }
 

@@ -1,4 +1,4 @@
-//! Servers that should serve clients, but do not.
+//! Detection of failed nodes.
 
 use jiff::Timestamp;
 use storage::{NodeStatus, Server};
@@ -6,29 +6,28 @@ use storage::{NodeStatus, Server};
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::time;
 
-/// A server that has failed: it does not report any more, or it is cut off from the cluster.
+/// A node that has stopped sending heartbeats or is partitioned from the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedServer {
     /// Node ID.
     pub node: u64,
-    /// Name of the server.
+    /// Display name.
     pub name: String,
-    /// Text that finds exactly this server, as [`super::Node::link_name`].
+    /// Unambiguous identifier for links; see [`super::Node::link_name`].
     pub link_name: String,
-    /// Time of its last heartbeat, to the minute. None: it still reports, but is cut off
-    /// from the cluster.
+    /// Time of the last heartbeat, rounded down to the minute. `None` if the node is partitioned but still sending
+    /// heartbeats.
     pub silent_since: Option<Timestamp>,
 }
 
 const MINUTE_MICROS: i64 = 60 * 1_000_000;
 
 impl FailedServer {
-    /// The failed ones of these servers, by name. A server that was stopped is not among them, because it has left the
-    /// list.
+    /// Returns the failed peers, sorted by name. A node that shut down cleanly has deregistered and is not included.
     pub(super) fn among(servers: &[Server], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
         let others = servers.iter().filter(|server| Some(server.id) != here.node);
         let failed = others.filter_map(|server| {
-            // While the database stores nothing, and just after that, no server has a recent heartbeat.
+            // During and just after a database write outage every heartbeat is stale, so trust live membership first.
             let is_in_touch = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
             let is_silent = is_silent(server) && !is_in_touch;
             let since = now

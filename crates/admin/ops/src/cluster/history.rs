@@ -1,5 +1,7 @@
-//! Metrics of each server for the last 30 days, one sample a minute. They are in the database, so that they survive a
-//! restart and every server can show them. The same holds for the mark that a server is slow.
+//! Per-node metrics history: one sample per minute for 30 days.
+//!
+//! Samples and each node's slowness flag are stored in the database, so they survive restarts and are visible from
+//! every node.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,21 +12,20 @@ use storage::{OutageCause, Slowness, Storage};
 use super::{FailedServer, NodeMetrics, OutageTime, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};
 
-/// Retention time of the metrics and outages.
+/// Retention period for metrics and outages.
 pub const HISTORY_RETENTION: Duration = Duration::from_hours(30 * 24);
-/// Time between two samples of a server.
 const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
-/// Number of values that a chart needs of one server.
+/// Target number of data points per node in a chart.
 const CHART_POINTS: u32 = 150;
 
-/// Show a server's metrics of the last 24 hours.
+/// Show a node's metrics for the last 24 hours.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowNodeHistory {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
 }
 
-/// Metrics of the last 24 hours.
+/// A node's metrics for the last 24 hours.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeHistory {
     /// One sample per minute, oldest first.
@@ -56,24 +57,24 @@ impl Operation for ShowNodeHistory {
     }
 }
 
-/// Read the metrics of all servers that share the database, for charts.
+/// Read chart data for all nodes that share the database.
 #[derive(Debug)]
 pub struct ReadHistory {
     /// Length of the time range, which ends now.
     pub span: Duration,
 }
 
-/// Metrics of all servers in a time range.
+/// Metrics for all nodes over a time range.
 #[derive(Debug, Clone)]
 pub struct ClusterHistory {
-    /// Start of the range. It is later than requested if there is no earlier sample.
+    /// Start of the range. Later than requested if the history does not go back that far.
     pub from: Timestamp,
     /// End of the range.
     pub until: Timestamp,
-    /// Time of which each value is the average.
+    /// Interval that each data point is averaged over.
     pub step: Duration,
-    /// Metrics by the name of their server, oldest first. Servers with one name, such as a replaced one and its
-    /// successor, share an entry.
+    /// Metrics keyed by node name, oldest first. Nodes with the same name, such as a node and its replacement, share an
+    /// entry.
     pub servers: BTreeMap<String, Vec<NodeMetrics>>,
     /// Outages in the range, newest first.
     pub outages: Vec<OutageTime>,
@@ -93,11 +94,13 @@ impl Operation for ReadHistory {
             .as_secs()
             .div_ceil(60);
         let step = Duration::from_mins(minutes.max(1));
+
         let (outages, registered) = (history.outages(from).await?, cx.storage.cluster().servers().await?);
-        // A server that was stopped is no longer registered.
+        // A stopped node is no longer registered, so take its name from its outages.
         let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
         let present = registered.iter().map(|server| (&server.server_key, &server.name));
         let names: BTreeMap<&String, &String> = former.chain(present).collect();
+
         let mut servers = BTreeMap::<String, Vec<NodeMetrics>>::new();
         for (key, sample) in history.averages(from, until, step).await? {
             let name = names.get(&key).map_or_else(|| key.clone(), |name| (*name).clone());
@@ -113,7 +116,7 @@ impl Operation for ReadHistory {
     }
 }
 
-/// Metrics history of this server.
+/// Records this node's metrics history.
 #[derive(Clone)]
 pub struct History {
     storage: Storage,
@@ -121,26 +124,26 @@ pub struct History {
 }
 
 impl History {
-    /// History of the server with this key.
+    /// Creates a recorder for the node with this persistent key.
     #[must_use]
     pub fn new(storage: Storage, server_key: String) -> Self {
         Self { storage, server_key }
     }
 
-    /// Stores the sample of a minute. An existing sample for that minute is not changed.
+    /// Stores one minute's sample, unless that minute already has one.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn add(&self, node_metrics: &NodeMetrics) -> Result<(), OpsError> {
         let history = self.storage.node_history();
         Ok(history.add(&self.server_key, &node_metrics.sample()).await?)
     }
 
-    /// Records that these other servers have failed, and that all others are back.
+    /// Records an outage for each peer in `failed`, and marks all other nodes as recovered.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn record_outages(&self, failed: &[FailedServer]) -> Result<(), OpsError> {
         let cause = |server: &FailedServer| match server.silent_since {
@@ -155,10 +158,10 @@ impl History {
             .await?)
     }
 
-    /// Tells the other servers whether this one is slow.
+    /// Publishes this node's slowness to its peers.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn set_slowness(&self, slowness: Option<Slowness>) -> Result<(), OpsError> {
         Ok(self.storage.cluster().set_slowness(&self.server_key, slowness).await?)
@@ -166,7 +169,7 @@ impl History {
 }
 
 impl Clustering {
-    /// Deletes old samples and outages of all servers.
+    /// Returns the job that prunes old samples and outages for all nodes.
     pub(crate) fn history_job(&self) -> Job {
         Job::new(
             StaticText("Delete old node metrics"),

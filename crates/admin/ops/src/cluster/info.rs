@@ -1,99 +1,99 @@
-//! State of the cluster for operators.
+//! Node and cluster status as shown to administrators.
 
 use storage::{NodeStatus, Server};
 
 use super::{FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowServer, names::link_name, slow::slowness};
 use crate::operation::prelude::*;
 
-/// A server that shares the database.
+/// A node registered in the shared database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Node {
-    /// Node number. The server gets a new one when it restarts or rejoins the cluster.
+    /// Node ID. It changes whenever the node restarts or rejoins the cluster.
     pub id: u64,
-    /// Its name.
+    /// Node name.
     pub name: String,
-    /// Addresses for connections from other servers.
+    /// Socket addresses that peers connect to.
     pub addresses: Vec<String>,
-    /// Its version.
+    /// Hearth version that the node runs.
     pub version: String,
-    /// Its state.
+    /// Membership state.
     pub state: NodeState,
-    /// Whether it is the senior member, which does the work that only one server may do.
+    /// Whether the node is the leader, which runs cluster-wide tasks.
     pub senior: bool,
-    /// Number of client sessions, as far as the cluster knows.
+    /// Number of client sessions, if known to the cluster.
     pub sessions: Option<u64>,
-    /// Time when it joined the cluster.
+    /// When the node joined the cluster.
     pub joined_at: Option<Timestamp>,
-    /// Whether it may vote in the cluster. None if it is not a member.
+    /// Whether the node is a Raft voter. Null if it is not a member.
     pub voter: Option<bool>,
-    /// Seconds since it got its node number.
+    /// Seconds since the node was assigned its current ID.
     pub up_secs: u64,
-    /// Seconds since its last sign of life in the database.
+    /// Seconds since the node's last database heartbeat.
     pub silent_secs: u64,
-    /// None if it is not slow.
+    /// Set while the node is slow.
     pub slow: Option<Slow>,
-    /// Text that finds exactly this server, also after a restart: its name. If the name is a number or belongs to
-    /// several servers, it is the node number.
+    /// Unambiguous identifier for links. Normally the name, which survives restarts, but the node ID if the name is
+    /// numeric or shared by several nodes.
     #[serde(skip)]
     pub link_name: String,
 }
 
-/// Short summary of the cluster state. Every administrator may see it.
+/// A brief cluster status, visible to every administrator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSummary {
-    /// State of this server.
+    /// This node's state.
     pub state: NodeState,
     /// Number of cluster members that have not failed.
     pub members: usize,
-    /// Name of the senior node, or its ID if the name is not available.
+    /// The leader's name, or its ID if the name is unavailable.
     pub senior: Option<String>,
-    /// Reason why this server is not in the cluster although clustering is enabled.
+    /// Explains why this node has not joined even though clustering is enabled.
     pub problem: Option<Text>,
-    /// Other servers that have failed.
+    /// Peers that have failed.
     pub failed: Vec<FailedServer>,
-    /// Servers that are slow, this one included.
+    /// Slow nodes, which may include this one.
     pub slow: Vec<SlowServer>,
 }
 
-/// State of a server.
+/// A node's membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = State)]
 pub enum NodeState {
-    /// In no cluster.
+    /// Standalone: not part of a cluster.
     Alone,
-    /// Looking for the cluster, or waiting for admission.
+    /// Discovering the cluster or waiting to be admitted.
     Joining,
     /// Member of the cluster.
     Member,
-    /// Cut off from the cluster; serves nobody until it has joined again.
+    /// Partitioned from the cluster. Serves no clients until it rejoins.
     Fenced,
     /// Handing over its sessions before it stops.
     Draining,
-    /// Has not reported for some time.
+    /// No recent heartbeat.
     Silent,
     /// A state from a newer version.
     Unknown,
 }
 
-/// Time without a heartbeat after which a server is silent: it has failed, or is without its database. Heartbeats come
-/// every two seconds.
+/// A node is silent after this long without a heartbeat, meaning it has failed or lost its database connection.
+/// Heartbeats are sent every two seconds.
 pub(super) const SILENT_MILLIS: i64 = 4_000;
 
-/// Whether a server does not report any more.
+/// Returns whether a node's heartbeat has timed out.
 #[must_use]
 pub fn is_silent(server: &Server) -> bool {
     server.silent_millis >= SILENT_MILLIS
 }
 
 impl Node {
-    /// Whether the server has failed for so long that [`RemoveNode`](super::RemoveNode) accepts it.
+    /// Returns whether the node has been down long enough for [`RemoveNode`](super::RemoveNode) to accept it.
     #[must_use]
     pub fn is_removable(&self) -> bool {
         self.state == NodeState::Silent && self.voter.is_none() && self.silent_secs >= HEARTBEAT_TIMEOUT.as_secs()
     }
 
-    /// Data of one of these servers.
+    /// Combines a node's database row with the local view of the cluster. `all` is used to detect duplicate names.
     pub(super) fn of(server: &Server, here: &LocalClusterState, all: &[Server]) -> Self {
         let member = here.member(server.id);
         Self {
@@ -115,11 +115,11 @@ impl Node {
 }
 
 impl ClusterSummary {
-    /// Summary of this state. `read_at` is the time when the servers were read.
+    /// Builds a summary from the local state and the node list, which was read at `read_at`.
     pub(super) fn of(here: LocalClusterState, servers: &[Server], read_at: Timestamp) -> Self {
         let senior = here.senior.map(|senior| {
             let named = servers.iter().find(|server| server.id == senior);
-            named.map_or_else(|| format!("number {senior}"), |server| server.name.clone())
+            named.map_or_else(|| format!("node {senior}"), |server| server.name.clone())
         });
         let failed = FailedServer::among(servers, &here, read_at);
         let has_failed = |node: u64| failed.iter().any(|server| server.node == node);
@@ -138,7 +138,7 @@ fn secs(millis: i64) -> u64 {
     u64::try_from(millis / 1000).unwrap_or(0)
 }
 
-/// For this server, the local state is more recent than the database.
+/// Returns a node's state. For this node, the local state is used because it is fresher than the database.
 fn state(server: &Server, here: &LocalClusterState) -> NodeState {
     if here.node == Some(server.id) {
         here.node_status.into()
@@ -165,7 +165,7 @@ impl From<NodeStatus> for NodeState {
 impl Translatable for NodeState {
     fn text(&self) -> Text {
         match self {
-            Self::Alone => text!("alone"),
+            Self::Alone => text!("standalone"),
             Self::Joining => text!("joining"),
             Self::Member => text!("member"),
             Self::Fenced => text!("fenced"),

@@ -1,4 +1,4 @@
-//! Interface to the cluster of the running server.
+//! The interface through which operations reach the running cluster.
 
 use std::{net::IpAddr, pin::Pin};
 
@@ -15,118 +15,121 @@ use crate::{
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
 
-/// Cluster functions that operations use. Without a running server there is no cluster.
+/// Access to the running cluster.
+///
+/// `Text` errors are sentence fragments, meant to be embedded in a message to the administrator.
 pub trait ClusterLive: Send + Sync {
-    /// Present state of this server.
+    /// Returns this node's current cluster state.
     fn here(&self) -> LocalClusterState;
 
-    /// Clustered caches of this server, in no order.
+    /// Returns this node's clustered caches, in arbitrary order.
     fn caches(&self) -> Vec<CacheInfo>;
 
-    /// Clustered caches of another node. The error is a clause for the operator.
+    /// Fetches a peer's clustered caches.
     fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>>;
 
-    /// Reports of all nodes including this one, or of the node with this ID. `is_recent` adds the metrics of the last
-    /// minutes.
+    /// Fetches a report from `node`, or from every node if `None`. Set `is_recent` to include the last few minutes of
+    /// metrics.
     fn reports(&self, node: Option<u64>, is_recent: bool) -> NodeReplies<'_, NodeReport>;
 
-    /// Cache entries of a node; none if it has no such cache. The error is a clause for the operator.
+    /// Fetches cache entries from a node. Returns `None` if it has no such cache.
     fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>>;
 
-    /// Clears a cache on all nodes. Returns the number of removed entries. The error is a clause for the operator.
+    /// Clears a cache on all nodes. Returns the number of entries removed.
     fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>>;
 
-    /// Forgets the failed logins from an IP address on all nodes, so that it can log in again.
+    /// Clears an IP address's failed logins on all nodes, lifting its lockout.
     fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()>;
 
-    /// Sends an announcement to the sessions of all nodes, or of the node with this ID. Returns the number of sessions
-    /// for each.
+    /// Sends an announcement to the sessions on `node`, or on every node if `None`. Returns each node's recipient
+    /// count.
     fn announce(&self, node: Option<u64>, what: Announcement) -> NodeReplies<'_, u64>;
 
     /// Sends an inspection request to all nodes. Only the node with the session returns a result.
     fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>>;
 
-    /// Lists sessions of all nodes including this one, or of the node with this ID.
+    /// Lists the sessions on `node`, or on every node if `None`.
     fn sessions(
         &self,
         node: Option<u64>,
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>>;
 
-    /// Sends a certificate request to another node. The outer error is a clause for the operator: why the node does not
-    /// answer.
+    /// Sends a certificate management request to a peer. The outer error means that the peer did not respond.
     fn certify(
         &self,
         node: u64,
         params: CertificateAction,
     ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>>;
 
-    /// Latest log lines of a node. The error is a clause for the operator.
+    /// Fetches a node's most recent log lines.
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>>;
 
-    /// Changes the log level of a module on a node for a limited time. The error is a clause for the operator.
+    /// Temporarily changes a module's log level on a node.
     fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>>;
 
-    /// The jobs of all nodes including this one. By default, there are none.
+    /// Lists the scheduled jobs on every node. The default implementation returns no replies.
     fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    /// Reads a part of a backup at all nodes, or at the node with this ID; none at those that do not have its file. By
-    /// default, there are no nodes.
+    /// Reads part of a backup from `node`, or from every node if `None`. Nodes that lack the file reply with `None`.
+    ///
+    /// The default implementation returns no replies.
     fn backup_part(&self, _node: Option<u64>, _part: BackupPart) -> NodeReplies<'_, Option<Vec<u8>>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    /// Completes when the state of this server or the list of members changes.
+    /// Waits until this node's state or the cluster membership changes.
     fn changed(&self) -> NodeReply<'_, ()>;
 
-    /// Starts draining a node: it moves its sessions to other nodes, then stops or restarts. Completes once draining
-    /// has started. The error is a clause for the operator.
+    /// Starts draining a node, which hands its sessions over to its peers and then stops or restarts.
+    ///
+    /// Resolves as soon as draining has started.
     fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>>;
 }
 
-/// Future for the answer of other nodes. It has a timeout.
+/// A pending reply from one or more nodes, subject to a timeout.
 pub type NodeReply<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Answers of several nodes by node ID. Each error is a clause for the operator.
+/// Pending replies from several nodes, each paired with its node ID.
 pub type NodeReplies<'a, T> = NodeReply<'a, Vec<(u64, Result<T, Text>)>>;
 
-/// Action of a node after it has handed over its sessions. Sent between nodes: append, never reorder.
+/// The action a node takes after handing over its sessions. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AfterDrain {
-    /// It stops.
+    /// Shut down.
     Stop,
-    /// It starts again.
+    /// Shut down and start again.
     Restart,
 }
 
-/// Cluster state of this server.
+/// This node's cluster state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalClusterState {
-    /// Role of this server in the cluster.
+    /// This node's membership status.
     pub node_status: NodeStatus,
-    /// Node ID, new at each start; none if no server runs.
+    /// Node ID, assigned at each start. `None` if the server is not running.
     pub node: Option<u64>,
-    /// ID of the cluster; never used again for another one.
+    /// Cluster ID, which is never reused.
     pub group: Option<String>,
-    /// Senior node: the one that runs the tasks which only one node may run.
+    /// ID of the leader, which runs cluster-wide tasks.
     pub senior: Option<u64>,
-    /// Reason why this server is not in the cluster although clustering is enabled.
+    /// Explains why this node has not joined even though clustering is enabled.
     pub problem: Option<Text>,
-    /// Cluster members including this server; empty if it is not a member.
+    /// Cluster members, including this node. Empty if this node is not a member.
     pub members: Vec<ClusterMember>,
-    /// Servers that this one has refused in the last hour.
+    /// Nodes whose join attempts this node rejected in the last hour.
     pub refused: Vec<RefusedServer>,
-    /// None if this server is not slow.
+    /// Set while this node is slow.
     pub slowness: Option<Slowness>,
 }
 
-/// A server that this one has refused.
+/// A node whose attempt to join was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Refused)]
 pub struct RefusedServer {
-    /// IP address from which it connected.
+    /// IP address that the node connected from.
     #[schema(value_type = String)]
     pub address: IpAddr,
     /// Time of its last attempt, to the minute.
@@ -136,17 +139,17 @@ pub struct RefusedServer {
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterMember {
-    /// Node ID; new at each start.
+    /// Node ID, assigned at each start.
     pub node: u64,
     /// Number of client sessions.
     pub sessions: u64,
-    /// Time of joining.
+    /// When the node joined.
     pub joined_at: Option<Timestamp>,
-    /// Whether the node votes.
+    /// Whether the node is a Raft voter.
     pub is_voter: bool,
 }
 
-/// A table of the clustered cache on one node.
+/// Statistics for one clustered cache table on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Cache)]
 pub struct CacheInfo {
@@ -157,30 +160,29 @@ pub struct CacheInfo {
     pub kind: Text,
     /// Number of entries.
     pub entries: u64,
-    /// Size of all entries in bytes, keys included.
+    /// Total size of keys and values, in bytes.
     pub bytes: u64,
-    /// Lookups since the start of this server that found an entry.
+    /// Cache hits since the node started.
     pub hits: u64,
-    /// Lookups that found none.
+    /// Cache misses since the node started.
     pub misses: u64,
-    /// Entries removed to free space.
+    /// Entries evicted to free space.
     pub evictions: u64,
-    /// Upper limit for the size in bytes; none: no limit.
+    /// Maximum size in bytes. Null if unlimited.
     pub max_bytes: Option<u64>,
-    /// Upper limit for the number of entries; none: no limit.
+    /// Maximum number of entries. Null if unlimited.
     pub max_entries: Option<u64>,
-    /// Lifetime of an entry.
+    /// Description of how long entries live.
     #[schema(value_type = String)]
     pub lifetime: Text,
-    /// Reason why the cache must not be cleared, as a clause; none if it may be.
+    /// Reason the cache cannot be cleared. Null if it can.
     #[schema(value_type = Option<String>)]
     pub kept: Option<Text>,
 }
 
-/// Error for requests to a cluster that does not exist.
-const NO_SERVER: Text = text!("no server runs on this data directory");
+const NO_SERVER: Text = text!("no server is running on this data directory");
 
-/// Implementation for processes without a running server.
+/// Stub implementation for processes that are not running the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoCluster;
 
@@ -256,7 +258,7 @@ impl ClusterLive for NoCluster {
 }
 
 impl LocalClusterState {
-    /// State of a server for which clustering is disabled.
+    /// Returns the state of a node with clustering disabled.
     #[must_use]
     pub fn alone(node: Option<u64>) -> Self {
         Self {
@@ -271,7 +273,7 @@ impl LocalClusterState {
         }
     }
 
-    /// Whether a server runs here.
+    /// Returns whether the server is running in this process.
     pub(crate) fn is_running(&self) -> bool {
         self.node.is_some()
     }
@@ -281,13 +283,13 @@ impl LocalClusterState {
     }
 }
 
-/// Request for bytes of a backup. Sent between nodes: append, never reorder.
+/// A request for a byte range of a backup. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPart {
     /// Name of the backup.
     pub name: String,
-    /// Position of the first byte.
+    /// Byte offset to start reading at.
     pub offset: u64,
-    /// Maximum number of bytes. With 0, the request only asks whether the server has the file.
+    /// Maximum number of bytes to read. Use 0 to check whether the node has the file.
     pub bytes: u32,
 }

@@ -1,17 +1,11 @@
-//! The cluster: its state, its servers, and its caches.
+//! Cluster administration: status, nodes and caches.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | what this server knows of the cluster | here |
-//! | state of clustering; enabling and disabling it | `switch` |
-//! | servers: list, drain, restart, remove | `nodes` |
-//! | interface to the running cluster | `live` |
-//! | data for operators | `info`, `report`; all of it together, with updates: `snapshot` |
-//! | names of servers, failed ones and slow ones | `names`, `failed`, `slow` |
-//! | metrics of the last 30 days | `history` |
-//! | times in which a server was down | `outages` |
-//! | caches and their entries | `caches` |
-//! | short summary for all pages, with updates | `summary` |
+//! - `switch`: showing, enabling and disabling clustering
+//! - `nodes`: listing, draining, restarting and removing nodes
+//! - `live`: the interface to the running cluster
+//! - `info`, `report`: status data for administrators, which `snapshot` combines and keeps up to date
+//! - `summary`: the brief live status shown on every console page
+//! - `history`, `outages`: node metrics and downtime over the last 30 days
 
 mod caches;
 mod failed;
@@ -58,7 +52,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ClearCache>();
 }
 
-/// This server's view of the cluster.
+/// This node's view of the cluster.
 #[derive(Clone)]
 pub struct Clustering {
     storage: Storage,
@@ -72,24 +66,24 @@ pub struct Clustering {
     last_servers: Arc<Mutex<LastServers>>,
 }
 
-/// The servers as last read. Failed and slow ones stay in the summary while the database does not answer.
+/// Cached node list, which keeps failed and slow nodes in the summary while the database is unavailable.
 #[derive(Default)]
 struct LastServers {
     servers: Vec<Server>,
-    /// Time of the reading.
     read_at: Timestamp,
-    /// Node ID of this server at that time.
+    /// This node's ID when the list was read.
     node: Option<u64>,
 }
+
 /// Timeout for joining or leaving. A cluster forms within two seconds; replacing a failed node takes six.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time without a heartbeat after which a server may be removed from the list.
+/// A node may be removed once it has sent no heartbeat for this long.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for reading the servers for a summary.
+/// Timeout for reading the node list when building a summary.
 const SUMMARY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Clustering {
-    /// The cluster of the servers that share `storage`. `live` is this server's view of it.
+    /// Creates a view of the cluster formed by the nodes that share `storage`.
     #[must_use]
     pub fn new(storage: Storage, properties: Properties, live: Arc<dyn ClusterLive>) -> Self {
         Self {
@@ -104,33 +98,34 @@ impl Clustering {
         }
     }
 
-    /// Replaces the timeout for enabling and disabling.
+    /// Overrides the timeout for enabling and disabling clustering.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    /// Replaces the time without a heartbeat after which a server may be removed.
+    /// Overrides how long a node must go without a heartbeat before it can be removed.
     #[must_use]
     pub fn with_dead_after(self, dead_after: Duration) -> Self {
         Self { dead_after, ..self }
     }
 
-    /// Node number of this server. `None` if no server runs.
+    /// Returns this node's ID, or `None` if the server is not running.
     #[must_use]
     pub fn node(&self) -> Option<u64> {
         self.live.here().node
     }
 
-    /// Whether this server does the work that one server does for all: it is the senior one, or in no cluster.
+    /// Returns whether this node runs cluster-wide work, because it is either the leader or standalone.
     #[must_use]
     pub fn is_senior(&self) -> bool {
         let here = self.live.here();
         here.node_status == NodeStatus::Alone || here.node_status == NodeStatus::Member && here.senior == here.node
     }
 
-    /// This server, the members, and all others that share the database: node ID, name, and the name for links. Without the
-    /// database, only the first two kinds.
+    /// Returns `(ID, name, link name)` for every node that shares the database.
+    ///
+    /// If the database is unavailable, returns only this node and the current members.
     pub(crate) async fn named_servers(&self) -> Vec<(u64, String, String)> {
         let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
         let (servers, here) = (servers.ok().and_then(Result::ok).unwrap_or_default(), self.live.here());
@@ -151,7 +146,7 @@ impl Clustering {
         named
     }
 
-    /// Checks that a server runs here.
+    /// Fails unless the server is running in this process.
     pub(crate) fn require_running(&self) -> Result<(), OpsError> {
         self.live.here().is_running().then_some(()).ok_or(OpsError::NoServer)
     }
@@ -167,7 +162,7 @@ impl Clustering {
         };
         let reason = self.properties.refusal(CLUSTER_ENABLED, "true").map(|why| why.text());
         Cluster {
-            // Without its database, a server keeps the last known setting.
+            // If the database is unavailable, the node keeps its last known setting.
             enabled: stored
                 .as_ref()
                 .map_or(here.node_status != NodeStatus::Alone, |(enabled, _)| *enabled),
@@ -188,14 +183,13 @@ impl Clustering {
         }
     }
 
-    /// Whether clustering is enabled.
     async fn is_enabled(&self) -> Result<bool, OpsError> {
         let held = self.properties.effective_values().await?;
         let is_enabled = held.get(CLUSTER_ENABLED).and_then(|held| held.value.as_bool());
         Ok(is_enabled.unwrap_or(false))
     }
 
-    /// Returns a short summary, without waiting long for the database. Needs no permission.
+    /// Returns a brief cluster status, using a short database timeout. Requires no permissions.
     #[crate::boxed]
     pub async fn summary(&self) -> ClusterSummary {
         let here = self.live.here();
@@ -206,7 +200,7 @@ impl Clustering {
         self.summary_of(here, servers.ok().and_then(Result::ok))
     }
 
-    /// Like [`Clustering::summary`], with the other servers as they were last read. Does not ask the database.
+    /// Like [`Clustering::summary`], but uses the cached node list instead of querying the database.
     #[must_use]
     pub fn last_summary(&self) -> ClusterSummary {
         let here = self.live.here();
@@ -216,12 +210,12 @@ impl Clustering {
         self.summary_of(here, None)
     }
 
-    /// A server with a database of its own has no others to report.
+    /// Returns whether the summary needs the node list. A node with a private database has no peers to report on.
     fn has_servers_to_report(&self, here: &LocalClusterState) -> bool {
         here.senior.is_some() || here.slowness.is_some() || self.storage.kind().is_shared()
     }
 
-    /// Summary of these servers. Without a list, of those that were last read.
+    /// Builds a summary from the given node list and caches the list. Falls back to the cached list on `None`.
     fn summary_of(&self, here: LocalClusterState, servers: Option<Vec<Server>>) -> ClusterSummary {
         let mut last = self.last_servers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(servers) = servers {
@@ -232,7 +226,7 @@ impl Clustering {
                 node: here.node,
             };
         }
-        // This server gets a new ID when it rejoins. Its old row must not look like another server.
+        // This node gets a new ID when it rejoins, and its old row must not be mistaken for a peer.
         if let (Some(old), Some(new)) = (mem::replace(&mut last.node, here.node), here.node)
             && let Some(own) = last.servers.iter_mut().find(|server| server.id == old)
         {
@@ -241,7 +235,7 @@ impl Clustering {
         ClusterSummary::of(here, &last.servers, last.read_at)
     }
 
-    /// Completes when the state of this server or the list of members changes.
+    /// Waits until this node's state or the cluster membership changes.
     #[crate::boxed]
     pub async fn changed(&self) {
         self.live.changed().await;

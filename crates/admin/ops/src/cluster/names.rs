@@ -1,4 +1,4 @@
-//! Names of servers. A server gets a new node ID at each start, but keeps its name, so links use the name.
+//! Node name lookup. Links refer to nodes by name, because the ID changes at every start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use storage::Server;
 use super::{Node, SUMMARY_TIMEOUT};
 use crate::{cluster::ListNodes, operation::prelude::*};
 
-/// Find a server.
+/// Look up a node by name or ID.
 #[derive(Debug, Default)]
 pub struct FindNode {
-    /// Its name, its node number, or a node number that it had before a restart.
+    /// The node's name, its ID, or an ID it had before a restart.
     pub node: String,
 }
 
@@ -64,7 +64,7 @@ impl NodeNames {
         self.0.get(&id).cloned().unwrap_or(id)
     }
 
-    /// Returns the note for a result that lacks the data of these nodes, if there are any.
+    /// Returns a warning that results from the `unreachable` nodes are missing, or `None` if there are none.
     #[must_use]
     pub fn incomplete_note(&self, unreachable: &[u64]) -> Option<Text> {
         if unreachable.is_empty() {
@@ -76,7 +76,7 @@ impl NodeNames {
     }
 }
 
-/// Finds a server by node ID or by name. A node ID comes first.
+/// Finds a node by ID or, failing that, by name.
 pub(super) fn find_server(servers: Vec<Server>, node: &str) -> Result<Server, OpsError> {
     let by_number = node.parse::<u64>().ok();
     if let Some(position) = servers.iter().position(|server| Some(server.id) == by_number) {
@@ -101,10 +101,10 @@ pub(super) fn find_server(servers: Vec<Server>, node: &str) -> Result<Server, Op
     }
 }
 
-/// Text that finds exactly this server: its name, or its node ID if the name could mean something else.
+/// Returns an unambiguous identifier for a node: its name if possible, otherwise its ID.
 pub(super) fn link_name(server: &Server, all: &[Server]) -> String {
     let namesakes = all.iter().filter(|other| other.name == server.name).count();
-    // A path cannot have these names as a part.
+    // These names cannot be used as URL path segments.
     let is_path = ["", ".", ".."].contains(&server.name.as_str());
     if namesakes > 1 || is_path || server.name.parse::<u64>().is_ok() {
         server.id.to_string()

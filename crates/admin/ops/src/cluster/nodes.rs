@@ -1,16 +1,16 @@
-//! The servers that share the database.
+//! Listing, draining, restarting and removing nodes.
 
 use super::{AfterDrain, LinkInfo, Node, NodeMetrics, NodeReport, names::find_server};
 use crate::{Success, operation::prelude::*};
 
-/// List the servers that share the database, by age.
+/// List the nodes that share the database, sorted by age.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListNodes {}
 
-/// The servers that share the database.
+/// The nodes that share the database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeList {
-    /// The servers, by age.
+    /// Nodes, sorted by age.
     pub nodes: Vec<Node>,
 }
 
@@ -28,24 +28,24 @@ impl Operation for ListNodes {
     }
 }
 
-/// Show a server with its current metrics.
+/// Show a node and its current metrics.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowNode {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
 }
 
-/// A server in detail.
+/// A node with its metrics and peer links.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OneNode {
-    /// The server.
+    /// The node's identity and state.
     pub node: Node,
-    /// Its current metrics. None if it did not answer.
+    /// Current metrics. Null if the node did not respond.
     pub metrics: Option<NodeMetrics>,
-    /// Reason why it did not answer.
+    /// Error message, if the node did not respond.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
-    /// Its links to other servers.
+    /// The node's links to its peers.
     pub links: Vec<LinkInfo>,
 }
 
@@ -68,7 +68,7 @@ impl Operation for ShowNode {
     }
 }
 
-/// Finds a server by its node number.
+/// Looks up a node by its current ID.
 pub(super) async fn existing_node(cx: Call<'_>, number: u64) -> Result<Node, OpsError> {
     let mut nodes = cx.call(ListNodes {}).await?.nodes.into_iter();
     nodes
@@ -76,10 +76,10 @@ pub(super) async fn existing_node(cx: Call<'_>, number: u64) -> Result<Node, Ops
         .ok_or_else(|| OpsError::NoNode(number.to_string()))
 }
 
-/// Ask a server for its present state and its recent metrics.
+/// Query a node for its current state and recent metrics.
 #[derive(Debug, Default)]
 pub struct ReadNodeReport {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
 }
 
@@ -97,10 +97,10 @@ impl Operation for ReadNodeReport {
     }
 }
 
-/// Make a server hand over its sessions and stop.
+/// Hand over a node's sessions to its peers, then stop it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DrainNode {
-    /// Number or name of the server, as in `cluster nodes`.
+    /// Node ID or name, as shown by `cluster nodes`.
     pub node: String,
 }
 
@@ -126,10 +126,10 @@ impl Command for DrainNode {
     }
 }
 
-/// Make a server hand over its sessions and restart.
+/// Hand over a node's sessions to its peers, then restart it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RestartNode {
-    /// Number or name of the server, as in `cluster nodes`.
+    /// Node ID or name, as shown by `cluster nodes`.
     pub node: String,
 }
 
@@ -151,7 +151,7 @@ impl Operation for RestartNode {
 
 impl Command for RestartNode {
     fn print(&self, node: &Node) -> Printout {
-        format!("{} (node {}) restarts", node.name, node.id).into()
+        format!("{} (node {}) is restarting", node.name, node.id).into()
     }
 }
 
@@ -160,16 +160,16 @@ async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsEr
     let servers = cx.storage.cluster().servers().await?;
     let server = find_server(servers.clone(), node)?;
     let (id, name) = (server.id, server.name.clone());
-    tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "a server is to be drained");
+    tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "node drain requested");
     let drained = cx.clustering.live.drain(id, then).await;
     drained.map_err(|why| OpsError::NotDrained { name, why })?;
     Ok(Node::of(&server, &cx.clustering.live.here(), &servers))
 }
 
-/// Remove a failed server that will not come back from the list.
+/// Remove a permanently failed node from the node list.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveNode {
-    /// Number or name of the server, as in `cluster nodes`.
+    /// Node ID or name, as shown by `cluster nodes`.
     pub node: String,
 }
 
@@ -189,10 +189,10 @@ impl Operation for RemoveNode {
         let (here, dead_after) = (cx.clustering.live.here(), cx.clustering.dead_after);
         let millis = u32::try_from(dead_after.as_millis()).unwrap_or(u32::MAX);
         let why = if here.node == Some(server.id) {
-            text!("it is this server")
+            text!("it is the node handling this request")
         } else if here.member(server.id).is_some() {
             text!("it is a member of the cluster")
-        // This uses the database's clock, in the same statement as the removal.
+        // The heartbeat age is checked against the database's clock, atomically with the removal.
         } else if cx.storage.cluster().remove_server(server.id, millis).await? {
             return Ok(());
         } else {

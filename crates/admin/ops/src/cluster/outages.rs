@@ -1,4 +1,4 @@
-//! Times in which a server was down, and what they meant for its users.
+//! Node outage history, with estimates of the impact on users.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,56 +7,56 @@ use storage::{NodeOutage, NodeSample};
 use super::HISTORY_RETENTION;
 use crate::operation::prelude::*;
 
-/// Number of outages in a list, unless the request has another one.
+/// Number of outages listed by default.
 const DEFAULT_LIMIT: u32 = 50;
-/// A sample shows the state before an outage if it is at most this much older. Servers take one each minute.
+/// Maximum age of a sample that still describes a given moment. Nodes take one sample per minute.
 const BEFORE: Duration = Duration::from_secs(90);
-/// Time after the start of an outage in which clients have connected again.
+/// Clients are expected to have reconnected this long after an outage begins.
 const AFTER: Duration = Duration::from_mins(4);
 
-/// List the times of the last 30 days in which a server was down, and what users noticed.
+/// List node outages in the last 30 days and their impact on users.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListOutages {
-    /// Number of outages, at most 200. Default: 50.
+    /// Maximum number of outages to list, up to 200. Default: 50.
     #[arg(long)]
     pub limit: Option<u32>,
 }
 
-/// Outages of servers.
+/// Recent node outages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OutageList {
-    /// The outages, newest first.
+    /// Outages, newest first.
     pub outages: Vec<Outage>,
 }
 
-/// A time in which a server did not serve clients.
+/// A period during which a node did not serve clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OutageTime {
-    /// Name of the server.
+    /// Node name.
     pub server: String,
-    /// The cause.
+    /// Cause of the outage.
     pub cause: OutageCause,
-    /// Its last sign of life before the outage.
+    /// Time of the node's last heartbeat before the outage.
     pub began_at: Timestamp,
-    /// None until the server is back.
+    /// When the node recovered. Null while it is still down.
     pub ended_at: Option<Timestamp>,
 }
 
-/// An outage with its effect.
+/// An outage and its impact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Outage {
-    /// The server, the cause and the time.
+    /// The node, cause and time range.
     #[serde(flatten)]
     pub time: OutageTime,
-    /// Its sessions in the last sample before the outage. None if there is no recent sample.
+    /// The node's session count in the last sample before the outage. Null if there is no recent sample.
     pub sessions: Option<u64>,
-    /// Number of other servers that ran in the minute before.
+    /// Number of peers running in the minute before the outage.
     pub other_servers: usize,
-    /// Sessions of all servers in the minute before.
+    /// Total sessions across all nodes in the minute before the outage.
     pub all_sessions_before: u64,
-    /// Sessions of all servers four minutes later. None until then, and if no server ran.
+    /// Total sessions across all nodes four minutes after the outage began. Null until then, or if no node was running.
     pub all_sessions_after: Option<u64>,
-    /// Whether no server ran four minutes later.
+    /// Whether all nodes were down four minutes after the outage began.
     pub is_total: bool,
 }
 
@@ -64,11 +64,11 @@ pub struct Outage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OutageCause {
-    /// The server was stopped or restarted.
+    /// The node was stopped or restarted.
     Stopped,
-    /// It crashed, was killed, hung, or lost its machine or its database.
+    /// The node crashed, hung or was killed, or lost its machine or database connection.
     Failed,
-    /// It ran, but had no contact with the other servers.
+    /// The node was running but partitioned from its peers.
     CutOff,
 }
 
@@ -96,7 +96,7 @@ impl Command for ListOutages {
     fn print(&self, list: &OutageList) -> Printout {
         Printout::table(
             &list.outages,
-            ["BEGAN", "SERVER", "CAUSE", "BACK", "EFFECT"],
+            ["BEGAN", "NODE", "CAUSE", "ENDED", "IMPACT"],
             |outage| {
                 let effect: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
                 [
@@ -112,7 +112,7 @@ impl Command for ListOutages {
 }
 
 impl Outage {
-    /// `samples` are those of all servers around the start of the outage, oldest first.
+    /// Estimates an outage's impact from `samples`, which cover all nodes around its start, oldest first.
     fn of(outage: NodeOutage, samples: &[(String, NodeSample)], now: Timestamp) -> Self {
         let sessions_at = |time: Timestamp| -> BTreeMap<&str, u64> {
             let recent = samples.iter().filter(|(_, it)| (time - BEFORE..=time).contains(&it.at));
@@ -133,7 +133,7 @@ impl Outage {
         }
     }
 
-    /// Estimates what users noticed, as clauses.
+    /// Describes the estimated impact on users as a list of sentence fragments.
     #[must_use]
     pub fn effect(&self) -> Vec<Text> {
         let Some(count) = self.sessions else {
@@ -156,7 +156,7 @@ impl Outage {
         let recovery = match self.all_sessions_after {
             _ if count == 0 || self.is_total => None,
             None => Some(text!("reconnections are estimated after four minutes")),
-            // Nine of ten count as all, because people come and go anyway.
+            // Treat 90% as a full recovery, to allow for normal session churn.
             Some(after) if before.saturating_sub(after) * 10 <= count => Some(text!(
                 "they probably reconnected: {before} sessions in total before, {after} four minutes later"
             )),
@@ -188,7 +188,7 @@ impl Translatable for OutageCause {
         match self {
             Self::Stopped => text!("stopped"),
             Self::Failed => text!("failed"),
-            Self::CutOff => text!("cut off"),
+            Self::CutOff => text!("partitioned"),
         }
     }
 }
@@ -199,7 +199,7 @@ mod tests {
 
     use super::*;
 
-    /// The server `a` goes down at second 1,000. A sample is a server, a second, and its sessions.
+    /// Describes an outage of node `a` that begins at t = 1,000 s. Each sample is `(node, second, sessions)`.
     fn effect(cause: storage::OutageCause, now: i64, samples: &[(&str, i64, i64)]) -> String {
         let second = |second: i64| time(second * 1_000_000);
         let sample = |&(key, at, sessions): &(&str, i64, i64)| {

@@ -1,4 +1,4 @@
-//! Reports of the nodes: metrics and links to other nodes.
+//! Node reports: metrics, Raft progress and peer links.
 
 use crate::operation::micros;
 use jiff::Timestamp;
@@ -6,45 +6,45 @@ use serde::{Deserialize, Serialize};
 use storage::NodeSample;
 use utoipa::ToSchema;
 
-/// State and metrics of a node. Sent between nodes: append, never reorder.
+/// A node's state and metrics. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Start of the process.
+    /// When the process started.
     #[serde(with = "micros")]
     pub started_at: Timestamp,
     /// Latest metrics.
     pub now: NodeMetrics,
-    /// Upper limit for open files and sockets.
+    /// File descriptor limit.
     pub max_descriptors: u64,
     /// Number of CPU cores.
     pub cores: u32,
-    /// Raft term; none if the node is in no cluster.
+    /// Raft term, or `None` if the node is not in a cluster.
     pub term: Option<u64>,
     /// Index of the last entry in the Raft log.
     pub log_index: Option<u64>,
     /// Index of the last applied entry.
     pub applied_index: Option<u64>,
-    /// Links to other nodes.
+    /// Links to peers.
     pub links: Vec<LinkInfo>,
-    /// Recent metrics, oldest first, at most [`RECENT_MAX`] samples; empty if they were not requested.
+    /// Up to [`RECENT_MAX`] recent samples, oldest first. Empty unless requested.
     pub recent: Vec<NodeMetrics>,
 }
 
 /// Number of samples that a node keeps in memory.
 pub const RECENT_MAX: usize = 90;
 
-/// Metrics of a node at one moment.
+/// One sample of a node's metrics.
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeMetrics {
-    /// Time.
+    /// When the sample was taken.
     #[serde(with = "micros")]
     pub at: Timestamp,
-    /// Time since the previous sample in milliseconds. The stanza counts belong to it.
+    /// Milliseconds since the previous sample. The stanza counts cover this interval.
     pub span_millis: u64,
-    /// Resident memory.
+    /// Resident memory, in bytes.
     pub memory_bytes: u64,
-    /// CPU time, in thousandths of one core.
+    /// CPU usage, in thousandths of a core.
     pub cpu_permille: u64,
     /// Number of tokio tasks.
     pub tasks: u64,
@@ -60,37 +60,37 @@ pub struct NodeMetrics {
     pub stanzas_in: u64,
     /// Stanzas to clients since the previous sample.
     pub stanzas_out: u64,
-    /// Average time that a task waited for the processor, in microseconds.
+    /// Average task scheduling latency, in microseconds.
     pub processor_wait_micros: u64,
-    /// Average time until the queued messages are written and a simple query is answered, in microseconds.
+    /// Average database latency in microseconds: the time to flush queued messages and run a simple query.
     pub database_wait_micros: u64,
 }
 
-/// Link to another node.
+/// A node's link to a peer.
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Link)]
 pub struct LinkInfo {
-    /// ID of the other node.
+    /// The peer's node ID.
     pub node: u64,
-    /// Whether both connections of the link are up.
+    /// Whether both of the link's connections are up.
     pub is_up: bool,
-    /// Latest round-trip time in microseconds; none before the first measurement.
+    /// Latest round-trip time in microseconds. Null until first measured.
     pub round_trip_micros: Option<u64>,
-    /// Time since the last message from the other node, in milliseconds; none if there was none.
+    /// Milliseconds since the last message from the peer. Null if none has arrived.
     pub silent_millis: Option<u64>,
-    /// Recent traffic in both directions, in bytes per second; none before two measurements.
+    /// Recent throughput in both directions, in bytes per second. Null until there are two measurements.
     pub per_sec: Option<u64>,
     /// Bytes received since the link was opened.
     pub bytes_in: u64,
     /// Bytes sent since the link was opened.
     pub bytes_out: u64,
-    /// Messages sent that the other node has not handled yet.
+    /// Number of sent messages that the peer has not yet processed.
     pub unhandled: u64,
 }
 
 impl NodeMetrics {
-    /// Row for the history table.
+    /// Converts the metrics to a history table row.
     #[must_use]
     pub fn sample(&self) -> NodeSample {
         let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -110,7 +110,7 @@ impl NodeMetrics {
         }
     }
 
-    /// Metrics from a row of the history table. Its counts are for one minute.
+    /// Converts a history table row, whose counts cover one minute.
     #[must_use]
     pub fn of(sample: &NodeSample) -> Self {
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
@@ -131,7 +131,7 @@ impl NodeMetrics {
         }
     }
 
-    /// Converts a count of this sample to tenths per second.
+    /// Converts a count over this sample's interval to a rate, in tenths per second.
     #[must_use]
     pub fn tenths_per_sec(&self, count: u64) -> u64 {
         count.saturating_mul(10_000).checked_div(self.span_millis).unwrap_or(0)

@@ -1,26 +1,27 @@
-//! Servers that work, but let their clients wait. Each server measures that itself, and writes it to the database.
+//! Nodes that are up but suffering from high latency. Each node measures its own latency and publishes the result in
+//! the database.
 
 use storage::{Server, Slowness};
 
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::operation::prelude::*;
 
-/// Cause and start time of a server's slowness.
+/// The cause and onset of a node's slowness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Slow {
-    /// The cause.
+    /// The bottleneck.
     pub waits_for: SlowCause,
-    /// Time when the server found that it is slow.
+    /// When the node detected the slowness.
     pub since: Timestamp,
 }
 
-/// Resource that a slow server waits for.
+/// The bottleneck on a slow node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SlowCause {
-    /// The server or its machine has more work than processor time.
+    /// The node or its machine is CPU-starved.
     Processor,
-    /// The database answers slowly, or all connections to it are in use.
+    /// Database latency is high, or the connection pool is exhausted.
     Database,
 }
 
@@ -37,19 +38,19 @@ impl From<Slowness> for Slow {
     }
 }
 
-/// A server that is slow.
+/// A node that is currently slow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlowServer {
-    /// Name of the server.
+    /// Display name.
     pub name: String,
-    /// Text that finds exactly this server, as [`super::Node::link_name`].
+    /// Unambiguous identifier for links; see [`super::Node::link_name`].
     pub link_name: String,
     /// Cause and start time.
     pub slowness: Slow,
 }
 
 impl SlowServer {
-    /// The slow ones of these servers, sorted by name.
+    /// Returns the slow nodes, sorted by name.
     pub(super) fn among(servers: &[Server], here: &LocalClusterState) -> Vec<Self> {
         let slow = servers.iter().filter_map(|server| {
             Some(Self {
@@ -63,36 +64,40 @@ impl SlowServer {
         slow
     }
 
-    /// Says that the server is slow, and why. `since` is the time as text.
+    /// Returns the warning message. `since` is the formatted start time.
     pub(crate) fn message(&self, since: &str) -> Text {
         match self.slowness.waits_for {
-            SlowCause::Processor => text!("slow since {since}: it waits for the processor"),
-            SlowCause::Database => text!("slow since {since}: it waits for the database"),
+            SlowCause::Processor => text!("slow since {since}: waiting for CPU time"),
+            SlowCause::Database => text!("slow since {since}: waiting for the database"),
         }
     }
 
-    /// Advice for administrators.
+    /// Returns troubleshooting advice for administrators.
     pub(crate) fn advice(&self) -> Text {
         match self.slowness.waits_for {
             SlowCause::Processor => text!(
-                "check the server's load. If it is high, add processor cores or servers. If it is low, look for \
-                 other programs or a processor limit on that machine"
+                "check the node's load. If it is high, add CPU cores or nodes. If it is low, look for competing \
+                 processes or a CPU limit on that machine"
             ),
             SlowCause::Database => text!(
-                "check the database's load and the connection to it. Slow statements are listed under Database in \
-                 that server's console"
+                "check the database's load and network connection. Slow statements are listed under Database in \
+                 that node's console"
             ),
         }
     }
 }
 
-/// Returns `None` if a server is not slow. For this server, the local state is more recent than the database. A silent
-/// server counts as failed instead.
+/// Returns a node's slowness, if any.
+///
+/// For this node, the local state is used because it is fresher than the database. A silent peer counts as failed
+/// rather than slow.
 pub(super) fn slowness(server: &Server, here: &LocalClusterState) -> Option<Slow> {
     let slowness = if here.node == Some(server.id) {
         here.slowness
+    } else if is_silent(server) {
+        None
     } else {
-        server.slowness.filter(|_| !is_silent(server))
+        server.slowness
     };
     slowness.map(Slow::from)
 }

@@ -1,4 +1,4 @@
-//! Snapshot of the whole cluster. All open pages share one snapshot and its updates.
+//! Live cluster snapshots. A single task produces them for all open console pages.
 
 use std::{
     collections::BTreeMap,
@@ -11,27 +11,27 @@ use tokio::{sync::watch, time::Instant};
 use super::{Cluster, ClusterSummary, Clustering, Node, NodeReport};
 use crate::operation::prelude::*;
 
-/// Snapshot of the cluster.
+/// The state of the whole cluster at one moment.
 #[derive(Debug, Clone)]
 pub struct ClusterSnapshot {
-    /// State of clustering and of this server.
+    /// Clustering status as seen by this node.
     pub status: Cluster,
-    /// Short summary.
+    /// The brief status shown on every page.
     pub summary: ClusterSummary,
-    /// All servers that share the database, or the reason why they are unknown.
+    /// All nodes that share the database, or the error from reading them.
     pub nodes: Result<Vec<Node>, Text>,
-    /// Reports of the members by node ID, including this server, or the reason why one is missing.
+    /// Each member's report or error, keyed by node ID. Includes this node.
     pub reports: BTreeMap<u64, Result<NodeReport, Text>>,
 }
 
-/// Sender of the shared snapshots; none while nobody watches.
+/// The shared snapshot channel, or `None` while there are no subscribers.
 #[derive(Clone, Default)]
 pub(super) struct SharedSender(Arc<Mutex<Option<Sender>>>);
 
-/// Holds none before the first snapshot.
+/// The channel holds `None` until the first snapshot is ready.
 type Sender = watch::Sender<Option<Arc<ClusterSnapshot>>>;
 
-/// Interval between snapshots if nothing reports a change. Needed for counts and for data that only the database has.
+/// Polling interval, needed because counters and database-only data trigger no change notification.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(700);
 /// Interval between requests for the members' reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -56,11 +56,11 @@ impl Operation for TakeSnapshot {
     }
 }
 
-/// Get a receiver for snapshots. It holds none before the first one.
+/// Subscribe to cluster snapshots.
 #[derive(Debug)]
 pub struct WatchCluster;
 
-/// A receiver for snapshots.
+/// A snapshot subscription. Holds `None` until the first snapshot is ready.
 pub type Snapshots = watch::Receiver<Option<Arc<ClusterSnapshot>>>;
 
 impl Operation for WatchCluster {
@@ -75,7 +75,7 @@ impl Operation for WatchCluster {
 }
 
 impl Clustering {
-    /// All receivers share one task, which ends with the last of them.
+    /// Subscribes to snapshots. The first receiver starts the publisher task, which exits when the last one is dropped.
     fn watch(&self) -> Snapshots {
         let mut shared = self.snapshots.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = &*shared {
@@ -111,7 +111,7 @@ impl Clustering {
         }
     }
 
-    /// Removes the sender if it has no receivers. Returns whether the task must end.
+    /// Removes the sender if it has no receivers. Returns `true` if the publisher task should exit.
     fn remove_unused_snapshots(&self) -> bool {
         let mut shared = self.snapshots.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new receiver may have subscribed since the channel was closed.

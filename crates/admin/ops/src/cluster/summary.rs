@@ -1,4 +1,4 @@
-//! Updates of the short cluster summary. All open pages share them.
+//! Live updates to the cluster summary. A single task produces them for all open console pages.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -9,19 +9,21 @@ use tokio::sync::watch;
 
 use super::{ClusterSummary, Clustering};
 
-/// Sender of the shared summaries; none while nobody watches.
+/// The shared summary channel, or `None` while there are no subscribers.
 #[derive(Clone, Default)]
 pub(super) struct SharedSender(Arc<Mutex<Option<Sender>>>);
 
-/// Holds none before the first summary.
+/// The channel holds `None` until the first summary is ready.
 type Sender = watch::Sender<Option<ClusterSummary>>;
 
-/// Interval between updates if nothing reports a change. Only the database knows that a server is silent.
+/// Polling interval, needed because missed heartbeats are only visible in the database.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Clustering {
-    /// Returns a receiver for summaries; it holds none before the first one. Needs no permission, as
-    /// [`Clustering::summary`]. All receivers share one task, which ends with the last receiver.
+    /// Subscribes to summaries. Like [`Clustering::summary`], this requires no permissions.
+    ///
+    /// The receiver holds `None` until the first summary is ready. All receivers share one task, which exits when the
+    /// last one is dropped.
     pub fn watch_summary(&self) -> watch::Receiver<Option<ClusterSummary>> {
         let mut shared = self.summaries.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = &*shared {
@@ -35,7 +37,7 @@ impl Clustering {
 
     async fn publish_summaries(self, sender: Sender) {
         loop {
-            // Created before the summary, so that a change in between is not missed.
+            // Subscribe before reading the summary so that a concurrent change is not missed.
             let changed = self.live.changed();
             let now = Some(self.summary().await);
             sender.send_if_modified(|before| {
@@ -51,7 +53,7 @@ impl Clustering {
         }
     }
 
-    /// Removes the sender if it has no receivers. Returns whether the task must end.
+    /// Removes the sender if it has no receivers. Returns `true` if the publisher task should exit.
     fn remove_unused_summaries(&self) -> bool {
         let mut shared = self.summaries.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A new receiver may have subscribed since the channel was closed.

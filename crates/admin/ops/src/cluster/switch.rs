@@ -1,5 +1,6 @@
-//! The state of clustering, and the property that enables it. All servers that share the database must have the same
-//! value.
+//! Showing, enabling and disabling clustering.
+//!
+//! Invariant: `cluster.enabled` has the same value on every node that shares the database.
 
 use std::time::Duration;
 
@@ -13,48 +14,49 @@ use base::settings::Value;
 
 /// Name of the property that enables clustering.
 pub const CLUSTER_ENABLED: &str = "cluster.enabled";
-/// Interval for checking the state of this server.
+/// Polling interval while waiting for this node to join or leave.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Show whether clustering is on, and the state of this server.
+/// Show the cluster status and this node's state.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowCluster {}
 
-/// State of the cluster, as this server sees it.
+/// Cluster status as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Cluster {
-    /// Whether clustering is on.
+    /// Whether clustering is enabled.
     pub enabled: bool,
-    /// State of this server.
+    /// This node's state.
     pub state: Option<NodeState>,
-    /// Node number. The server gets a new one when it restarts or rejoins the cluster.
+    /// This node's ID. It changes whenever the node restarts or rejoins the cluster.
     pub node: Option<u64>,
-    /// ID of the cluster that this server belongs to.
+    /// ID of the cluster that this node belongs to.
     pub group: Option<String>,
-    /// Node number of the senior member, which does the work that only one server may do.
+    /// Node ID of the leader, which runs cluster-wide tasks.
     pub senior: Option<u64>,
-    /// Name of this server. None while the database does not answer.
+    /// This node's name. Null while the database is unavailable.
     pub name: Option<String>,
-    /// Name of the senior member. None while the database does not answer.
+    /// The leader's name. Null while the database is unavailable.
     pub senior_name: Option<String>,
     /// Number of members.
     pub members: usize,
-    /// Number of servers that share the database. None while the database does not answer.
+    /// Number of nodes that share the database. Null while the database is unavailable.
     pub servers: Option<usize>,
-    /// The database: sqlite, postgres or mysql.
+    /// Database type: sqlite, postgres or mysql.
     pub database: String,
-    /// Whether clustering can be turned on here.
+    /// Whether clustering can be enabled.
     pub can_enable: bool,
-    /// Reason why it cannot be turned on.
+    /// Reason clustering cannot be enabled, if any.
     #[schema(value_type = Option<String>)]
     pub reason: Option<Text>,
-    /// Reason why this server is not in the cluster, although clustering is on.
+    /// Reason this node has not joined even though clustering is enabled.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
-    /// After a change, with status 202: reason why this server has not joined or left yet.
+    /// In a 202 response, the reason this node has not joined or left yet.
     #[schema(value_type = Option<String>)]
     pub pending: Option<Text>,
-    /// Servers that tried to join in the last hour, but are not in the database of this server. They may use a copy.
+    /// Nodes that tried to join in the last hour but are not registered in this database. They may be using a copy of
+    /// it.
     pub refused: Vec<RefusedServer>,
 }
 
@@ -66,7 +68,7 @@ impl Operation for ShowCluster {
     type Output = Cluster;
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
-        // This works without the database.
+        // A database error is reported in the status instead of failing the request.
         let (here, servers) = (cx.clustering.live.here(), cx.storage.cluster().servers().await);
         Ok(cx.clustering.status_of(&here, &servers).await)
     }
@@ -78,13 +80,13 @@ impl Command for ShowCluster {
     }
 }
 
-/// Turn clustering on or off for all servers that share the database.
+/// Enable or disable clustering on all nodes that share the database.
 ///
-/// The status is 200 if this server has joined, or left. With 202, the setting is saved, but this server has not joined
-/// or left yet.
+/// Returns 200 once this node has joined or left the cluster, or 202 if the change is saved but the node has not done
+/// so yet.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SwitchCluster {
-    /// Whether clustering is on.
+    /// Whether to enable clustering.
     pub enabled: bool,
 }
 
@@ -112,7 +114,9 @@ impl Operation for SwitchCluster {
     }
 }
 
-/// Waits until this server has joined or left; not at all if no server runs. After the timeout, returns the reason.
+/// Waits for this node to join or leave the cluster, and returns an explanation on timeout.
+///
+/// Returns immediately if the server is not running.
 async fn wait_until_switched(cx: Call<'_>, is_on: bool) -> Option<Text> {
     let wanted = if is_on { NodeStatus::Member } else { NodeStatus::Alone };
     let (timeout, start) = (cx.clustering.timeout, Instant::now());
@@ -131,20 +135,20 @@ async fn wait_until_switched(cx: Call<'_>, is_on: bool) -> Option<Text> {
 }
 
 impl Cluster {
-    /// The state as a command prints it.
+    /// Formats the status for the CLI.
     #[must_use]
     pub fn printout(&self) -> Printout {
         let servers = match self.servers {
-            Some(1) => "1 server that shares the database".to_owned(),
-            Some(servers) => format!("{servers} servers that share the database"),
-            None => "an unknown number of servers: the database does not answer".to_owned(),
+            Some(1) => "1 node sharing the database".to_owned(),
+            Some(servers) => format!("{servers} nodes sharing the database"),
+            None => "an unknown number of nodes: the database is unavailable".to_owned(),
         };
         let server = |name: Option<&str>, node: u64| match name {
             Some(name) => format!("{name} (node {node})"),
             None => format!("node {node}"),
         };
         let state = self.state.map_or_else(
-            || "does not run".to_owned(),
+            || "not running".to_owned(),
             |state| {
                 let node = self
                     .node
@@ -155,9 +159,9 @@ impl Cluster {
         );
         let lines = [
             Some(format!("clustering   {}", if self.enabled { "on" } else { "off" })),
-            Some(format!("this server  {state}")),
+            Some(format!("this node    {state}")),
             self.senior
-                .map(|senior| format!("senior       {}", server(self.senior_name.as_deref(), senior))),
+                .map(|senior| format!("leader       {}", server(self.senior_name.as_deref(), senior))),
             Some(format!("members      {} of {servers}", self.members)),
             Some(format!("database     {}", self.database)),
             self.reason.as_ref().map(|why| format!("cannot be enabled: {why}")),
@@ -172,29 +176,30 @@ impl Cluster {
 }
 
 impl RefusedServer {
-    /// The server as a command prints it.
+    /// Formats the rejection as one line of CLI output.
     #[must_use]
     pub fn line(&self) -> String {
         let (address, at) = (self.address, time_text(self.at));
-        format!("refused: a server at {address} that is not in this database, last at {at}; it may use a copy")
+        format!("rejected: a node at {address} that is not in this database (last attempt at {at}); it may be using a \
+             copy")
     }
 }
 
-/// Checks whether a property can have this value on this type of database. Returns the reason and the remedy if it
-/// cannot.
+/// Returns an explanation and a remedy if this database type does not support the property value.
 ///
-/// Only servers that share a database can form a cluster, and SQLite files belong to one process.
+/// Clustering requires a shared database, whereas a SQLite file belongs to a single process.
 #[must_use]
 pub fn unsupported_value(name: &str, value: &Value, database: DatabaseKind) -> Option<StaticText> {
     let is_switched_on = name == CLUSTER_ENABLED && *value == Value::Bool(true);
     (is_switched_on && !database.is_shared()).then_some(StaticText(
-        "clustering needs a shared database, and SQLite supports only one server. Set database.url to a PostgreSQL \
-         or MariaDB database first. Use hearth backup and hearth restore to move the data",
+        "clustering requires a shared database, and SQLite supports only one node. Set database.url to a \
+         PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to migrate the data",
     ))
 }
 
-/// Whether a property must have the same value on all servers. A cluster node that believes it is alone would corrupt
-/// shared state.
+/// Returns whether a property must have the same value on all nodes.
+///
+/// A node that ran standalone while its peers were clustered would corrupt shared state.
 pub(crate) fn is_cluster_wide(name: &str) -> bool {
     name == CLUSTER_ENABLED
 }

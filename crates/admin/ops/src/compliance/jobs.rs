@@ -1,4 +1,4 @@
-//! Regular work for compliance archives.
+//! Scheduled jobs that backfill compliance archives and enforce their retention periods.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use storage::{ArchiveFilter, ComplianceCopy, Host, LogId, LogOwner, PageEnd, Sto
 use super::{RecordedMessage, search::PAGE_ROWS};
 use crate::operation::prelude::*;
 
-/// Pause between two steps, which leaves the database to others.
+/// Pause between batches, to avoid monopolizing the database.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) fn copy_job(services: &Arc<Services>) -> Job {
@@ -47,7 +47,7 @@ async fn copy_earlier(cx: Arc<Services>) -> Outcome {
     })
 }
 
-/// The archive of a room has its messages as the room has passed them on, without a recipient.
+/// Restores the `to` attribute of a room message, which room archives store as broadcast, without a recipient.
 fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
     let Some((subdomain, name)) = copy.room else {
         return Some(copy.row);
@@ -66,7 +66,7 @@ fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<St
     Some(StoredMessage { stanza, ..copy.row })
 }
 
-/// Deletes the messages that are too old, unless a legal hold keeps them. Returns their number.
+/// Deletes expired messages that are not under a legal hold. Returns the number deleted.
 async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
     let (log, hosts, mut deleted) = (cx.storage.log(), cx.storage.hosts(), 0);
     let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
@@ -77,15 +77,16 @@ async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
     loop {
         let page = log.archived_page(LogOwner::Host(host.id), &rest, PageEnd::Oldest, PAGE_ROWS);
         let rows = page.await?.rows;
-        // For each step, because a hold may be placed meanwhile.
+        // Reload the holds for every batch, since one may be placed while the job runs.
         let holds = hosts.legal_holds(host.id).await?;
-        let Some(last) = rows
-            .last()
-            .filter(|_| holds.iter().all(|hold| hold.address != host.domain))
-        else {
+        if holds.iter().any(|hold| hold.address == host.domain) {
+            return Ok(deleted);
+        }
+        let Some(last) = rows.last() else {
             return Ok(deleted);
         };
         rest.after = Some(last.id);
+
         let is_free = |row: &&StoredMessage| {
             let message = RecordedMessage::of(row, log.clock());
             !holds.iter().any(|hold| message.involves(&hold.address))

@@ -1,11 +1,8 @@
-//! The compliance archive of a host: all messages of its users and rooms. Users cannot evade it, and are told of it.
-//! The router records the messages.
+//! Per-host compliance archives and legal holds.
 //!
-//! | topic | file |
-//! |---|---|
-//! | settings and legal holds | here |
-//! | search and export | `search` |
-//! | earlier messages, and the deletion of old ones | `jobs` |
+//! A compliance archive holds every message sent or received by a host's users and rooms. Users are notified and cannot
+//! opt out. The router does the recording; `search` provides search and export, and `jobs` handles backfill and
+//! retention.
 
 mod jobs;
 mod search;
@@ -18,9 +15,9 @@ pub use search::*;
 
 use crate::operation::prelude::*;
 
-/// Maximum length of a notice, and of the reason for a hold.
+/// Maximum length of a user notice or a legal hold's reason.
 const TEXT_BYTES_MAX: usize = 4096;
-/// Maximum number of legal holds of a host.
+/// Maximum number of legal holds per host.
 const HOLDS_MAX: usize = 10_000;
 
 pub(crate) fn declare(table: &mut impl Table) {
@@ -33,47 +30,47 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_download::<ExportCompliance>("text/csv");
 }
 
-/// Show the settings and the legal holds of a compliance archive.
+/// Show a compliance archive's settings and legal holds.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowCompliance {
     /// Domain of the host.
     pub host: String,
 }
 
-/// The compliance archive of a host, without its messages.
+/// Settings and status of a host's compliance archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComplianceArchive {
-    /// Time at which it was turned on. None: it is off.
+    /// When recording was enabled. Null if it is disabled.
     pub since: Option<Timestamp>,
-    /// Age in days at which messages are deleted. 0: never.
+    /// Retention period in days, or 0 to keep messages forever.
     pub keep_days: u32,
-    /// The message that tells users of it. Empty: the default one.
+    /// Notice sent to users about the recording. Empty means the default notice.
     pub notice: String,
-    /// Whether it is still getting the earlier messages of other archives.
+    /// Whether earlier messages are still being copied from account and room archives.
     pub is_copying: bool,
-    /// Time of the oldest message. None: there are no messages.
+    /// Time of the oldest message. Null if the archive is empty.
     pub first_at: Option<Timestamp>,
-    /// The legal holds, by address.
+    /// Legal holds, sorted by JID.
     pub holds: Vec<LegalHold>,
 }
 
-/// An address whose messages are not deleted.
+/// A legal hold, which exempts a JID's messages from deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LegalHold {
-    /// Address of an account or a room, or a domain.
+    /// Account JID, room JID or domain.
     pub address: String,
-    /// The reason.
+    /// Reason for the hold.
     pub reason: String,
-    /// The administrator who has placed it.
+    /// Administrator who placed the hold.
     pub created_by: String,
-    /// Time at which it was placed.
+    /// When the hold was placed.
     pub created_at: Timestamp,
 }
 
 impl Operation for ShowCompliance {
     const NAME: &str = "compliance.show";
     const ROUTE: Route = Route::get("/hosts/{host}/compliance");
-    // A hold may be about an administrator.
+    // Restricted to owners because a hold may concern an administrator.
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ComplianceArchive;
@@ -106,8 +103,8 @@ impl Command for ShowCompliance {
         let mut lines = vec![
             ("recording", since.unwrap_or_else(|| "off".to_owned())),
             (
-                "kept for",
-                days.map_or_else(|| "ever".to_owned(), |days| counted(days, "day", "days")),
+                "retention",
+                days.map_or_else(|| "forever".to_owned(), |days| counted(days, "day", "days")),
             ),
             ("oldest message", or_dash(archive.first_at.map(time_text))),
         ];
@@ -117,18 +114,18 @@ impl Command for ShowCompliance {
     }
 }
 
-/// Record all messages of a host, or change the settings for that. Its users are told.
+/// Enable a host's compliance archive or change its settings. All messages are recorded, and users are notified.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct EnableCompliance {
     /// Domain of the host.
     pub host: String,
-    /// Age in days at which messages are deleted; 0: never. Default: as before, at first 0.
+    /// Retention period in days, or 0 to keep messages forever. Defaults to the current value, initially 0.
     #[arg(long = "retention-days", value_name = "DAYS")]
     pub keep_days: Option<u32>,
-    /// The message that tells users of it. Default: as before, at first one in English.
+    /// Notice sent to users about the recording. Defaults to the current notice, initially a built-in English one.
     #[arg(long, value_name = "TEXT")]
     pub notice: Option<String>,
-    /// Do not copy the earlier messages that the archives of accounts and rooms have.
+    /// Do not copy existing messages from account and room archives.
     #[serde(default)]
     #[arg(long)]
     pub only_new: bool,
@@ -159,11 +156,11 @@ impl Operation for EnableCompliance {
 
 impl Command for EnableCompliance {
     fn print(&self, (): &()) -> Printout {
-        format!("all messages of {} are recorded, and its users are told", self.host).into()
+        format!("all messages on {} are now recorded, and its users will be notified", self.host).into()
     }
 }
 
-/// Stop recording the messages of a host. Those that are recorded stay.
+/// Stop recording a host's messages. Messages already recorded are kept.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DisableCompliance {
     /// Domain of the host.
@@ -190,19 +187,19 @@ impl Operation for DisableCompliance {
 
 impl Command for DisableCompliance {
     fn print(&self, (): &()) -> Printout {
-        format!("new messages of {} are not recorded", self.host).into()
+        format!("messages on {} are no longer recorded", self.host).into()
     }
 }
 
-/// Place a legal hold: keep the messages from and to an address, however old they get.
+/// Place a legal hold, which keeps all messages to and from a JID regardless of the retention period.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct PlaceLegalHold {
     /// Domain of the host.
     pub host: String,
-    /// Address of an account or a room, or a domain. That of the host means all messages.
+    /// Account JID, room JID or domain. The host's own domain covers all messages.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub address: String,
-    /// The reason, such as the number of a case.
+    /// Reason for the hold, such as a case number.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub reason: String,
@@ -211,9 +208,9 @@ pub struct PlaceLegalHold {
 /// Result of placing a legal hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlacedLegalHold {
-    /// The address of the hold, normalised.
+    /// Normalized JID or domain.
     pub address: String,
-    /// Whether it is at the host, but no account has it. The account may be deleted, or the address mistyped.
+    /// Whether the JID is on this host but matches no account, because of either a typo or a deleted account.
     pub is_unknown: bool,
 }
 
@@ -232,7 +229,7 @@ impl Operation for PlaceLegalHold {
         let (host, hosts) = (cx.host_details(&self.host).await?, cx.storage.hosts());
         if host.compliance.since.is_none() {
             return Err(OpsError::Refused(text!(
-                "a legal hold needs the compliance archive: turn that on first"
+                "a legal hold requires the compliance archive: enable it first"
             )));
         }
         if hosts.legal_holds(host.id).await?.len() >= HOLDS_MAX {
@@ -241,6 +238,7 @@ impl Operation for PlaceLegalHold {
                 max = HOLDS_MAX
             )));
         }
+
         let hold = storage::LegalHold {
             address: bare("address", &self.address, &host.domain)?,
             reason: checked("reason", &self.reason)?.to_owned(),
@@ -259,18 +257,18 @@ impl Operation for PlaceLegalHold {
 
 impl Command for PlaceLegalHold {
     fn print(&self, hold: &PlacedLegalHold) -> Printout {
-        let placed = format!("the messages of {} are kept until the hold is released", hold.address);
-        let warning = "no account has this address: check it, unless the account was deleted";
+        let placed = format!("messages to and from {} are kept until the hold is released", hold.address);
+        let warning = "no account has this JID: check for a typo, unless the account was deleted";
         Printout::from(placed).with_note(hold.is_unknown.then_some(warning))
     }
 }
 
-/// Release a legal hold. Its messages are then deleted when they are too old.
+/// Release a legal hold. The retention period then applies to its messages again.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReleaseLegalHold {
     /// Domain of the host.
     pub host: String,
-    /// The address of the hold.
+    /// JID or domain under the hold.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub address: String,
 }
@@ -304,7 +302,7 @@ impl Command for ReleaseLegalHold {
     }
 }
 
-/// Refuses what would end the recording for a legal hold, or delete its messages.
+/// Fails if the host has legal holds. Guards operations that would stop the recording or delete recorded messages.
 pub(crate) async fn require_no_hold(cx: Call<'_>, host: HostId) -> Result<(), OpsError> {
     match cx.storage.hosts().legal_holds(host).await?.is_empty() {
         true => Ok(()),
@@ -312,9 +310,10 @@ pub(crate) async fn require_no_hold(cx: Call<'_>, host: HostId) -> Result<(), Op
     }
 }
 
+/// Normalizes a JID, domain or plain username to a bare JID or domain.
 fn bare(field: &'static str, address: &str, host: &str) -> Result<String, OpsError> {
     let address = address.trim();
-    // A name without a dot is an account of the host.
+    // Input with no `@` or dot is a username on this host.
     let is_name = !address.contains(['@', '.']) && !address.eq_ignore_ascii_case(host);
     let address = if is_name {
         format!("{address}@{host}")
@@ -323,7 +322,7 @@ fn bare(field: &'static str, address: &str, host: &str) -> Result<String, OpsErr
     };
     match address.parse::<Jid>() {
         Ok(jid) => Ok(jid.bare_str().to_owned()),
-        Err(error) => Err(OpsError::invalid(field, text!("this is not an address: {error}"))),
+        Err(error) => Err(OpsError::invalid(field, text!("invalid JID: {error}"))),
     }
 }
 
@@ -331,7 +330,7 @@ fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> 
     let is_wrong = |character: char| character.is_control() && !character.is_ascii_whitespace() || character == '\x0c';
     if text.len() > TEXT_BYTES_MAX || text.contains(is_wrong) || text.contains(['\u{fffe}', '\u{ffff}']) {
         let why = text!(
-            "write at most {max} bytes, without control characters",
+            "enter at most {max} bytes, with no control characters",
             max = TEXT_BYTES_MAX
         );
         return Err(OpsError::invalid(field, why));

@@ -1,4 +1,4 @@
-//! Search and export. Both read the messages of the chosen days one after another, so they need no index.
+//! Compliance archive search and export. Both scan the requested time range sequentially, so no index is needed.
 
 use std::time::{Duration, Instant};
 
@@ -10,27 +10,27 @@ use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, ServerClock, Storage, Sto
 use super::bare;
 use crate::{csv_line, operation::prelude::*};
 
-/// Messages on one page.
+/// Maximum number of matches per page.
 const FOUND_MAX: usize = 50;
-/// Time after which a page ends, although it is not full.
+/// A search returns a partial page after this long.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
-/// Rows of one database query.
+/// Rows fetched per database query.
 pub(super) const PAGE_ROWS: u32 = 1000;
 
-/// The messages to find in a compliance archive.
+/// Compliance archive search criteria.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, Args)]
 #[serde(default)]
 pub struct ComplianceFilter {
     /// Only messages from or to this account, room or domain.
     #[arg(long = "jid", value_name = "ACCOUNT|DOMAIN", default_value = "")]
     pub of: String,
-    /// Only messages between that address and this one.
+    /// Only messages exchanged with this second account, room or domain.
     #[arg(long, value_name = "ACCOUNT|DOMAIN", default_value = "")]
     pub with: String,
-    /// Only messages that contain this text, in upper or lower case.
+    /// Only messages containing this text, ignoring case.
     #[arg(long, default_value = "")]
     pub text: String,
-    /// Only messages from this time on.
+    /// Only messages at or after this time.
     #[arg(long, value_name = "TIME", value_parser = crate::parse_time)]
     #[serde(deserialize_with = "read_time")]
     pub since: Option<Timestamp>,
@@ -40,37 +40,37 @@ pub struct ComplianceFilter {
     pub until: Option<Timestamp>,
 }
 
-/// Search the messages of all accounts and rooms of a host. The audit log records each search.
+/// Search a host's compliance archive across all accounts and rooms. Every search is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SearchCompliance {
     /// Domain of the host.
     pub host: String,
-    /// The messages to find.
+    /// Search criteria.
     #[serde(flatten)]
     pub filter: ComplianceFilter,
     /// The `next` value of the previous page.
     pub before: Option<String>,
 }
 
-/// Messages that were found, newest first.
+/// A page of matching messages, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordedMessages {
-    /// The messages.
+    /// Messages on this page.
     pub messages: Vec<RecordedMessage>,
-    /// Value of `before` for the next page. None after the last page. A page without messages may have one.
+    /// Cursor to pass as `before` for the next page. Null on the last page. An empty page can still have a cursor.
     pub next: Option<String>,
 }
 
 /// A message in a compliance archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordedMessage {
-    /// Time at which the server got it.
+    /// When the server received the message.
     pub at: Timestamp,
-    /// Address of the sender. In a room of this host, it is the real one.
+    /// JID of the sender. For rooms on this host, this is the occupant's real JID.
     pub from: String,
-    /// Address of the recipient.
+    /// JID of the recipient.
     pub to: String,
-    /// Its text. None: it has no text, or is encrypted.
+    /// Message text. Null if there is none or it is encrypted.
     pub body: Option<String>,
 }
 
@@ -108,9 +108,9 @@ impl Operation for SearchCompliance {
     }
 }
 
-/// Export messages of a compliance archive as CSV, oldest first: time, sender, recipient, text and the whole stanza.
+/// Export messages from a compliance archive as CSV, oldest first: time, sender, recipient, text and full stanza.
 ///
-/// The audit log records each export. If the response ends early, the file is not complete.
+/// Every export is recorded in the audit log. If the response is interrupted, the file is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ExportCompliance {
     /// Domain of the host.
@@ -153,7 +153,7 @@ impl Operation for ExportCompliance {
 }
 
 impl ComplianceFilter {
-    /// The filter as the audit log has it. The searched text may be private.
+    /// Describes the filter for the audit log, omitting the search text because it may be private.
     fn describe(&self) -> String {
         let time = |time: Option<Timestamp>| time.map(time_text).unwrap_or_default();
         let parts = [
@@ -170,14 +170,15 @@ impl ComplianceFilter {
     }
 }
 
-/// Reads the messages that match a filter.
+/// A batched scan for the messages that match a filter.
 struct Scan {
     storage: Storage,
     owner: LogOwner,
-    /// The messages that were not read yet.
+    /// The range that remains to be scanned.
     range: ArchiveFilter,
+    /// Up to two bare JIDs or domains that a message must involve.
     parties: Vec<String>,
-    /// In lower case.
+    /// Lowercased search text.
     text: String,
 }
 
@@ -202,7 +203,8 @@ impl Scan {
         })
     }
 
-    /// Reads the next rows from this end, and returns those that match, oldest first. `None`: there are no more.
+    /// Reads the next batch from `end` of the range and returns its matches, oldest first, or `None` once the range is
+    /// exhausted.
     async fn next(&mut self, end: PageEnd) -> Result<Option<Vec<(StoredMessage, RecordedMessage)>>, OpsError> {
         let page = self
             .storage
@@ -253,19 +255,21 @@ impl RecordedMessage {
         Self {
             at: clock.time_of(row.id),
             from: row.peer_address(),
-            // RFC 6120 §10.3.1: without a recipient, it is for the sender's own account.
+            // RFC 6120 §10.3.1: a message with no `to` is addressed to the sender's own account.
             to: to.as_ref().map_or(row.peer.as_str(), Jid::as_str).to_owned(),
             body,
         }
     }
 
-    /// Whether it is from or to a bare JID or a domain.
+    /// Returns whether the message is to or from `party`, a bare JID or domain.
     pub(super) fn involves(&self, party: &str) -> bool {
         is_at(&self.from, party) || is_at(&self.to, party)
     }
 }
 
-/// All text inside of some children of a message. Clients show more than the body, and a sender may only claim encryption.
+/// Concatenates all text in the selected children of a message.
+///
+/// The body is not enough: clients also display other elements, and a sender could falsely mark a message as encrypted.
 fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
     fn add(element: &Element, all: &mut String) {
         for node in &element.nodes {
@@ -283,7 +287,7 @@ fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
     Vec::from_iter(texts.filter(|text| !text.is_empty())).join(" ")
 }
 
-/// Whether an address has this bare JID or this domain.
+/// Returns whether `party` is the bare JID or the domain of `address`.
 fn is_at(address: &str, party: &str) -> bool {
     let bare = address.split('/').next().unwrap_or_default();
     bare == party || bare.split_once('@').is_some_and(|(_, domain)| domain == party)

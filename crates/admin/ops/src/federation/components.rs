@@ -1,21 +1,21 @@
-//! External components (XEP-0114), such as gateways to other networks: their domains and secrets.
+//! Secrets and privileges for external components (XEP-0114), such as gateways to other networks.
 
 use data_encoding::HEXLOWER;
 
 use crate::{lookup::prepared, operation::prelude::*, properties::change_list};
 
-/// Property with the domains and secrets of the components, as `domain=secret`.
+/// List property with one `domain=secret` entry per component.
 const SECRETS: &str = "components.secrets";
-/// Property with their privileges, as `domain=words`.
+/// List property with `domain=privileges` entries, where the privileges are separated by spaces.
 const PRIVILEGES: &str = "components.privileges";
 
-/// Functions of the running servers that operations use.
+/// Access to live component connections.
 pub trait ComponentControl: Send + Sync {
-    /// ID of the node that the component of this domain is connected to; none: it is not connected.
+    /// Returns the ID of the node that the component is connected to, if any.
     fn node_of(&self, domain: &str) -> Option<u64>;
 }
 
-/// Implementation for processes without a running server.
+/// Stub implementation for processes that are not running the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoComponents;
 
@@ -25,25 +25,25 @@ impl ComponentControl for NoComponents {
     }
 }
 
-/// List the components that may connect.
+/// List the configured external components.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListComponents {}
 
 /// All components.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentList {
-    /// The components, by domain.
+    /// Components, sorted by domain.
     pub components: Vec<Component>,
 }
 
-/// A component that may connect.
+/// A configured external component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Component {
-    /// Its domain.
+    /// The component's domain.
     pub domain: String,
-    /// Number of the node that it is connected to. None: it is not connected.
+    /// ID of the node that the component is connected to. Null if it is disconnected.
     pub node: Option<u64>,
-    /// What it may do for users (XEP-0356).
+    /// Privileges to act on behalf of users (XEP-0356).
     #[serde(default)]
     pub privileges: Vec<String>,
 }
@@ -94,17 +94,17 @@ impl Command for ListComponents {
     }
 }
 
-/// Let a component connect, and show its secret. An existing component gets a new secret.
+/// Add a component and show its secret. If the component exists, its secret is rotated.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct AddComponent {
     /// Domain of the component, such as gateway.example.org.
     pub domain: String,
 }
 
-/// The secret of a component.
+/// A component's shared secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentSecret {
-    /// The secret. It is returned only this once.
+    /// The secret. It cannot be retrieved again.
     pub secret: String,
 }
 
@@ -118,7 +118,7 @@ impl Operation for AddComponent {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(&self.domain).logged(
-                |actor, _, domain| tracing::info!(%actor, domain, "a component was added, or got a new secret"),
+                |actor, _, domain| tracing::info!(%actor, domain, "component added or its secret rotated"),
             ),
         )
     }
@@ -146,7 +146,7 @@ impl Command for AddComponent {
     }
 }
 
-/// Remove a component, and close its connection.
+/// Remove a component and close its connection.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveComponent {
     /// Domain of the component.
@@ -163,7 +163,7 @@ impl Operation for RemoveComponent {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(&self.domain)
-                .logged(|actor, _, domain| tracing::info!(%actor, domain, "a component was removed")),
+                .logged(|actor, _, domain| tracing::info!(%actor, domain, "component removed")),
         )
     }
 
@@ -173,7 +173,7 @@ impl Operation for RemoveComponent {
             let before = secrets.len();
             secrets.retain(|entry| !is_of(entry, &domain));
             if secrets.len() == before {
-                return Err(OpsError::Field(text!("there is no component {domain}")));
+                return Err(OpsError::Field(text!("component {domain} not found")));
             }
             Ok(())
         };
@@ -184,17 +184,18 @@ impl Operation for RemoveComponent {
 
 impl Command for RemoveComponent {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is removed", self.domain).into()
+        format!("{} removed", self.domain).into()
     }
 }
 
-/// Let a component act for users (XEP-0356). Without privileges, it loses all.
+/// Set a component's privileges to act on behalf of users (XEP-0356). An empty list revokes them all.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct SetPrivileges {
     /// Domain of the component.
     pub domain: String,
-    /// `gateway` for all that a gateway needs; or `roster`, `roster-get`, `message`, `presence`, `upload`, `iq:NAMESPACE`,
-    /// `iq-get:NAMESPACE`. They hold for the host above the component, unless `host:DOMAIN` or `host:*` names others.
+    /// Either `gateway` for everything a gateway needs, or any of `roster`, `roster-get`, `message`, `presence`,
+    /// `upload`, `iq:NAMESPACE` and `iq-get:NAMESPACE`. They apply to the component's parent host unless you add
+    /// `host:DOMAIN` or `host:*`.
     pub privileges: Vec<String>,
 }
 
@@ -222,8 +223,9 @@ impl Operation for SetPrivileges {
             .iter()
             .any(|entry| is_of(entry, &domain))
         {
-            return Err(OpsError::Field(text!("there is no component {domain}")));
+            return Err(OpsError::Field(text!("component {domain} not found")));
         }
+
         let words: Vec<&str> = self
             .privileges
             .iter()
@@ -245,7 +247,7 @@ impl Operation for SetPrivileges {
 
 impl Command for SetPrivileges {
     fn print(&self, (): &()) -> Printout {
-        format!("the privileges of {} are set", self.domain).into()
+        format!("updated the privileges of {}", self.domain).into()
     }
 }
 
@@ -258,7 +260,7 @@ async fn set_privileges(cx: Call<'_>, domain: &str, words: &[&str]) -> Result<()
     change_list(cx, PRIVILEGES, replace).await
 }
 
-/// Whether an entry of the property is for this domain.
+/// Returns whether a `domain=value` property entry belongs to `domain`.
 fn is_of(entry: &str, domain: &str) -> bool {
     entry.split_once('=').is_some_and(|(known, _)| known == domain)
 }

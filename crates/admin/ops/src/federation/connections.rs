@@ -1,4 +1,4 @@
-//! Connections with the servers of other domains: their state, tests of them, and closing them.
+//! Listing, testing and closing server-to-server (s2s) connections.
 
 use std::{future::ready, pin::Pin, time::Duration};
 
@@ -9,23 +9,22 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Functions of the running servers that operations use.
+/// Access to the running server's s2s connections.
 pub trait RemoteServerControl: Send + Sync {
-    /// Connections of all nodes.
+    /// Lists the connections on all nodes.
     fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList>;
 
-    /// Closes the connections with a domain and its subdomains on all nodes. Returns their number.
+    /// Closes all connections to and from a domain and its subdomains, on all nodes. Returns the number closed.
     fn close<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, usize>;
 
-    /// Connects to the server of a domain, and waits for an answer. Returns the time that it took. The error says why
-    /// there is none.
+    /// Connects to a domain's server and returns how long it took to respond.
     fn test<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, Duration>;
 }
 
-/// Future with the answer of the running servers. It fails with [`OpsError::NoServer`] if none runs.
+/// The pending result of an s2s request. Resolves to [`OpsError::NoServer`] if the server is not running.
 pub type RemoteServerAnswer<'a, T> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
-/// Implementation for processes without a running server.
+/// Stub implementation for processes that are not running the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoRemoteServers;
 
@@ -43,16 +42,16 @@ impl RemoteServerControl for NoRemoteServers {
     }
 }
 
-/// List the connections with the servers of other domains, and the failed attempts to connect with their reasons.
+/// List s2s connections, including failed attempts and their errors.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListConnections {}
 
-/// Connections with the servers of other domains.
+/// Server-to-server (s2s) connections.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConnectionList {
-    /// The connections, sorted by the other domain. Each node lists at most 1,000.
+    /// Connections, sorted by remote domain. Each node reports at most 1,000.
     pub connections: Vec<RemoteConnection>,
-    /// Whether all nodes have answered.
+    /// Whether all nodes responded.
     pub is_complete: bool,
     /// IDs of the nodes that did not respond.
     #[serde(default)]
@@ -62,57 +61,57 @@ pub struct RemoteConnectionList {
     pub node_names: NodeNames,
 }
 
-/// A connection with the server of another domain. Each one carries stanzas in one direction.
+/// An s2s connection, which carries stanzas in one direction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConnection {
-    /// Number of the node that has the connection.
+    /// ID of the node that holds the connection.
     pub node: u64,
-    /// The other domain.
+    /// Remote domain.
     pub remote: String,
-    /// Domain of this server; null: all of its domains.
+    /// Local domain. Null if the connection serves all local domains.
     pub local: Option<String>,
-    /// Whether the other server sends the stanzas.
+    /// Whether the connection carries stanzas from the remote server.
     pub is_incoming: bool,
-    /// State of the connection.
+    /// Connection state.
     pub state: ConnectionState,
-    /// IP address and port of the other server, while there is a connection.
+    /// The remote server's IP address and port, while connected.
     pub address: Option<String>,
     /// Whether the connection is encrypted.
     pub is_encrypted: bool,
-    /// Proof of the domain of the sender of the stanzas, while the connection is open.
+    /// Method that authenticated the sending domain. Set while the connection is open.
     pub proof: Option<DomainProof>,
-    /// Time at which it was opened.
+    /// When the connection was opened.
     pub since: Option<Timestamp>,
-    /// Number of stanzas that wait for it.
+    /// Number of stanzas queued for the connection.
     pub waiting: usize,
-    /// Reason why the last attempt to connect has failed.
+    /// Error from the last connection attempt.
     pub failure: Option<String>,
-    /// Stanzas that the other domain has sent to strangers in the last 30 to 60 minutes, as in `/senders`. All
-    /// subdomains of its registrable domain count together.
+    /// Stanzas that the remote domain sent to strangers in the last 30 to 60 minutes, as in `/senders`. Aggregated over
+    /// its registrable domain.
     pub stanzas_to_strangers: u64,
-    /// Times that it has hit a limit in that time.
+    /// Number of times the remote domain hit a limit in the same period.
     pub limits_hit: u64,
 }
 
-/// State of a connection.
+/// State of an s2s connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConnectionState {
     /// Stanzas can be sent.
     Open,
-    /// It is being opened.
+    /// The connection is being established.
     Connecting,
-    /// The last attempt to connect has failed. The next stanza causes another one.
+    /// The last connection attempt failed. The next stanza triggers a retry.
     Failed,
 }
 
-/// Proof of a server's domain.
+/// Method used to authenticate a server's domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DomainProof {
-    /// By a certificate.
+    /// TLS certificate.
     Certificate,
-    /// By DNS: the server at the address of the domain has confirmed it (XEP-0220).
+    /// Server dialback (XEP-0220): confirmed by the server that DNS lists for the domain.
     Dialback,
 }
 
@@ -159,8 +158,8 @@ impl Command for ListConnections {
 
 fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
     let state = match (connection.state, connection.proof) {
-        (ConnectionState::Open, Some(DomainProof::Certificate)) => "open, proved by certificate".to_owned(),
-        (ConnectionState::Open, _) => "open, proved by DNS".to_owned(),
+        (ConnectionState::Open, Some(DomainProof::Certificate)) => "open, authenticated by certificate".to_owned(),
+        (ConnectionState::Open, _) => "open, authenticated by dialback".to_owned(),
         (ConnectionState::Connecting, _) => "connecting".to_owned(),
         (ConnectionState::Failed, _) => {
             format!("failed: {}", connection.failure.as_deref().unwrap_or_default())
@@ -178,17 +177,17 @@ fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
     ]
 }
 
-/// Test the connections with a domain in both directions, and say what is wrong.
+/// Test federation with a domain in both directions, and report any problem.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct TestConnection {
     /// Domain, such as example.org.
     pub domain: String,
 }
 
-/// Result of a test.
+/// Result of a successful federation test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConnectionTest {
-    /// Milliseconds until the other server has answered.
+    /// The remote server's response time, in milliseconds.
     pub milliseconds: u64,
 }
 
@@ -214,14 +213,14 @@ impl Operation for TestConnection {
 impl Command for TestConnection {
     fn print(&self, test: &ConnectionTest) -> Printout {
         format!(
-            "the server of {} has answered after {} ms",
+            "{} responded in {} ms",
             self.domain, test.milliseconds
         )
         .into()
     }
 }
 
-/// Close the connections with a domain and its subdomains. The next message opens a new one.
+/// Close the connections to and from a domain and its subdomains. The next message reconnects.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CloseConnections {
     /// Domain, such as example.org.
@@ -231,7 +230,7 @@ pub struct CloseConnections {
 /// Result of closing connections.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClosedConnections {
-    /// Number of closed connections, on all nodes.
+    /// Number of connections closed across all nodes.
     pub closed_connections: usize,
 }
 
@@ -245,7 +244,7 @@ impl Operation for CloseConnections {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(&self.domain).logged(
-                |actor, _, domain| tracing::info!(%actor, domain, "connections with another domain were closed"),
+                |actor, _, domain| tracing::info!(%actor, domain, "s2s connections closed"),
             ),
         )
     }
@@ -263,10 +262,10 @@ impl Command for CloseConnections {
     }
 }
 
-/// Block a domain and its subdomains, as `PUT /blocklist/{address}` does.
+/// Block a domain and its subdomains. Equivalent to `PUT /blocklist/{address}`.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BlockDomain {
-    /// The other domain.
+    /// Remote domain.
     pub domain: String,
 }
 
@@ -291,7 +290,7 @@ impl Operation for BlockDomain {
     }
 }
 
-/// Remove the block of a domain from the block list. An exemption stays.
+/// Unblock a domain. An exemption for the domain is not removed.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct UnblockDomain {
     /// Domain, such as example.org.
@@ -320,6 +319,6 @@ impl Operation for UnblockDomain {
 
 impl Command for UnblockDomain {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is not on the block list any more", self.domain).into()
+        format!("{} is no longer on the blocklist", self.domain).into()
     }
 }

@@ -1,4 +1,4 @@
-//! Other XMPP servers (federation) and external components.
+//! Operations on federation (s2s) and external components.
 
 mod components;
 mod connections;

@@ -1,4 +1,4 @@
-//! Members of groups.
+//! Group membership and group administrators.
 
 use std::collections::HashSet;
 
@@ -8,30 +8,30 @@ use storage::{AccountId, Group, HostId, Subscription};
 use super::{find_group, target};
 use crate::{Role, Services, lookup::find_account, operation::prelude::*};
 
-/// Upper limit for addresses in one request.
+/// Maximum number of JIDs per request.
 pub const BULK_LINES_MAX: usize = 1_000;
 
 /// List the members of a group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListMembers {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
-    /// Only members whose names have this prefix.
+    /// Only members whose username has this prefix.
     #[serde(default)]
     pub prefix: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of members, by name.
+/// A page of members, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberPage {
-    /// The members.
+    /// Members on this page.
     pub members: Vec<Member>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub struct MemberPage {
 pub struct Member {
     /// Bare JID.
     pub jid: String,
-    /// Whether it may add and remove members.
+    /// Whether the member is a group administrator, who can add and remove members.
     pub is_admin: bool,
 }
 
@@ -71,7 +71,7 @@ impl Operation for ListMembers {
     }
 }
 
-/// List the names of the groups of an account, sorted.
+/// List the groups that an account belongs to, sorted by name.
 #[derive(Debug, Default)]
 pub struct ListGroupsOfAccount {
     /// Bare JID of the account.
@@ -97,13 +97,13 @@ impl Operation for ListGroupsOfAccount {
 /// Add accounts to a group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct AddMembers {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
-    /// Bare JIDs, 1000 at most.
+    /// Up to 1000 bare JIDs.
     pub members: Vec<String>,
-    /// Whether empty entries are left out, as the empty lines of a text are. Otherwise they are an error.
+    /// Whether to skip empty entries, such as blank lines in pasted text, instead of rejecting the request.
     #[serde(skip)]
     pub skips_empty: bool,
 }
@@ -113,20 +113,20 @@ pub struct AddMembers {
 pub struct AddedMembers {
     /// Number of new members.
     pub added: usize,
-    /// Number of accounts that were members already.
+    /// Number of accounts that were already members.
     pub already: usize,
-    /// Addresses that could not be added. The others were added.
+    /// JIDs that could not be added. These do not prevent the rest from being added.
     pub refused: Vec<RefusedMember>,
 }
 
-/// An address that could not be added.
+/// A JID that could not be added to the group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedMember {
-    /// Its position in the request, from 1.
+    /// Position in the request, starting at 1.
     pub line: usize,
-    /// The address.
+    /// The JID as submitted.
     pub jid: String,
-    /// Reason why it could not be added.
+    /// Reason for the rejection.
     #[schema(value_type = String)]
     pub reason: Text,
 }
@@ -150,7 +150,7 @@ impl Operation for AddMembers {
         if !self.skips_empty && count < self.members.len() {
             return Err(OpsError::invalid(
                 "members",
-                text!("One of the addresses is empty. Nothing was added."),
+                text!("One of the JIDs is empty. No members were added."),
             ));
         }
         let (host, group) = editable_group(cx, &self.host, &self.group).await?;
@@ -160,6 +160,7 @@ impl Operation for AddMembers {
                 limit: BULK_LINES_MAX,
             });
         }
+
         let (contacts, mut result) = (mutual_contacts(cx), AddedMembers::default());
         let (mut accounts, mut seen) = (Vec::new(), HashSet::new());
         for (line, address) in self.addresses() {
@@ -173,19 +174,20 @@ impl Operation for AddMembers {
                 }),
             }
         }
+
         result.added = cx.storage.groups().add_members(group.number, &accounts).await?;
         result.already += accounts.len() - result.added;
         if result.added > 0 {
             cx.sessions.sharing_changed().await;
             let (group, member) = (target(&self.host, &self.group), self.only_member());
-            tracing::info!(actor = %cx.actor, group, member, "a group has new members");
+            tracing::info!(actor = %cx.actor, group, member, "group members added");
         }
         Ok(result)
     }
 }
 
 impl AddMembers {
-    /// A request for the addresses in a text, one on each line.
+    /// Builds a request from text with one JID per line.
     #[must_use]
     pub fn of_lines(host: &str, group: &str, lines: &str) -> Self {
         Self {
@@ -196,21 +198,26 @@ impl AddMembers {
         }
     }
 
-    /// The addresses, each with its position from 1.
+    /// Returns the non-empty JIDs with their 1-based positions.
     fn addresses(&self) -> impl Iterator<Item = (usize, &str)> {
         (1..)
             .zip(self.members.iter().map(String::as_str).map(str::trim))
             .filter(not_empty)
     }
 
-    /// The normalised address, if there is only one.
+    /// Returns the normalized JID if the request contains exactly one.
     fn only_member(&self) -> Option<String> {
-        let (_, address) = self.addresses().next().filter(|_| self.addresses().count() == 1)?;
+        if self.addresses().count() != 1 {
+            return None;
+        }
+        let (_, address) = self.addresses().next()?;
         Some(logged_address(address, &self.host))
     }
 
-    /// Finds a new member, or the reason why it cannot be one. An administrator of the group is an ordinary user, and
-    /// can add only `contacts`: a shared group shows its members' presence.
+    /// Resolves a prospective member. The inner error explains why the account cannot be added.
+    ///
+    /// A shared group exposes its members' presence, so a group administrator, being an ordinary user, may only add
+    /// mutual `contacts`.
     async fn find(
         &self,
         cx: Call<'_>,
@@ -232,12 +239,12 @@ impl AddMembers {
         if let Some(contacts) = contacts
             && !is_mutual_contact(cx, contacts, account, &address).await?
         {
-            // The same for an account that does not exist, which the actor must not find out.
+            // Nonexistent accounts get the same error, to prevent account enumeration.
             return Ok(Err(text!(
                 "{address} does not share its presence with you: subscribe to each other first"
             )));
         }
-        Ok(account.ok_or_else(|| text!("there is no account {account}", account = address)))
+        Ok(account.ok_or_else(|| text!("account {account} not found", account = address)))
     }
 }
 
@@ -245,15 +252,15 @@ fn not_empty((_, address): &(usize, &str)) -> bool {
     !address.is_empty()
 }
 
-/// A group administrator, and the accounts that share their presence with them.
+/// A group administrator and the accounts they exchange presence with.
 struct MutualContacts {
     /// Bare JID of the group administrator.
     of: Jid,
-    /// Bare JIDs of the accounts that shared groups connect in both directions.
+    /// Bare JIDs with which shared groups already exchange presence in both directions.
     by_groups: HashSet<String>,
 }
 
-/// The address of the actor, if it is only an administrator of groups.
+/// Returns the actor's JID if their only role is group administrator.
 fn group_admin(actor: &Actor) -> Option<&Jid> {
     match actor {
         Actor::Account {
@@ -265,8 +272,9 @@ fn group_admin(actor: &Actor) -> Option<&Jid> {
     }
 }
 
-/// The group administrator who adds members, with the accounts that see each other's presence with them by shared
-/// groups. None: the actor is an administrator of the server, who may add any account.
+/// Collects a group administrator's mutual contacts from shared groups.
+///
+/// Returns `None` for server and host administrators, who may add any account.
 fn mutual_contacts(cx: Call<'_>) -> Option<MutualContacts> {
     let jid = group_admin(cx.actor)?;
     let shared = cx.sessions.shared_contacts(jid).into_iter();
@@ -277,8 +285,9 @@ fn mutual_contacts(cx: Call<'_>) -> Option<MutualContacts> {
     })
 }
 
-/// Whether an account and the group administrator see each other's presence already. The account's own roster
-/// decides, because it holds its consent.
+/// Returns whether an account and the group administrator already see each other's presence.
+///
+/// The account's own roster is authoritative, because it records that user's consent.
 async fn is_mutual_contact(
     cx: Call<'_>,
     contacts: &MutualContacts,
@@ -296,7 +305,7 @@ async fn is_mutual_contact(
 /// Remove a member from a group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct RemoveMember {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
@@ -324,15 +333,15 @@ impl Operation for RemoveMember {
         }
         cx.sessions.sharing_changed().await;
         let group = target(&self.host, &self.group);
-        tracing::info!(actor = %cx.actor, group, member = self.jid, "a group lost a member");
+        tracing::info!(actor = %cx.actor, group, member = self.jid, "group member removed");
         Ok(())
     }
 }
 
-/// Make a member an administrator of the group, who may add and remove members.
+/// Make a member a group administrator, who can add and remove members.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct GrantGroupAdmin {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
@@ -356,10 +365,10 @@ impl Operation for GrantGroupAdmin {
     }
 }
 
-/// Make a group administrator a plain member again.
+/// Demote a group administrator to an ordinary member.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct RevokeGroupAdmin {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
@@ -383,7 +392,7 @@ impl Operation for RevokeGroupAdmin {
     }
 }
 
-/// Group administrators add and remove members with ad-hoc commands from a chat client. They get no other permissions.
+/// Sets a member's group administrator flag, which only lets them add and remove members through ad-hoc commands.
 async fn set_admin(cx: Call<'_>, [host, name]: [&str; 2], address: &str, is_admin: bool) -> Result<(), OpsError> {
     let (group, account) = member(cx, find_group(cx, host, name).await?, host, address).await?;
     let is_member = cx.storage.groups().set_admin(group, account, is_admin).await?;
@@ -393,10 +402,10 @@ async fn set_admin(cx: Call<'_>, [host, name]: [&str; 2], address: &str, is_admi
 }
 
 impl Services {
-    /// Names of the groups that an account administers. They all belong to its own host.
+    /// Returns the names of the groups that an account administers, all of which are on its own host.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn administered_groups(&self, jid: &Jid) -> Result<Vec<String>, OpsError> {
         let Some(account) = find_account(&self.storage, jid).await? else {
@@ -408,8 +417,10 @@ impl Services {
     }
 }
 
-/// Finds a group whose members the actor may change. For group administrators the error is the same for unknown
-/// groups and for those of others, so that names are not revealed.
+/// Looks up a group whose membership the actor may change.
+///
+/// Group administrators get the same error for unknown groups as for groups they do not manage, so that group names are
+/// not leaked.
 async fn editable_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, Group), OpsError> {
     let Some(jid) = group_admin(cx.actor) else {
         return find_group(cx, host, name).await;
@@ -423,7 +434,7 @@ async fn editable_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId,
     Ok((number, group.ok_or_else(denied)?))
 }
 
-/// Refuses to let a group administrator remove another one.
+/// Prevents one group administrator from removing another.
 async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(), OpsError> {
     let Some(jid) = group_admin(cx.actor) else {
         return Ok(());
@@ -434,7 +445,7 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
         .iter()
         .any(|membership| membership.group == name && membership.is_admin);
     if is_admin && own != Some(account) {
-        Err(cx.actor.denied(text!("another administrator of the group")))
+        Err(cx.actor.denied(text!("another group administrator")))
     } else {
         Ok(())
     }
@@ -452,24 +463,24 @@ async fn member(
     Ok((group.number, account.ok_or_else(none)?.id))
 }
 
-/// Normalised address for the audit log, or the text itself if it is not an address.
+/// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.
 fn logged_address(text: &str, host: &str) -> String {
     localpart(text, host).map_or_else(|_| text.to_owned(), |local| format!("{local}@{host}"))
 }
 
-/// Parses the localpart of an account of this host, with or without the host.
+/// Extracts the localpart from a username or a bare JID on `host`.
 fn localpart(text: &str, host: &str) -> Result<String, Text> {
     let jid = if text.contains('@') {
         text.parse::<Jid>()
     } else {
         Jid::from_parts(Some(text), host, None)
     };
-    let jid = jid.map_err(|error| text!("this is not an address: {error}"))?;
+    let jid = jid.map_err(|error| text!("invalid JID: {error}"))?;
     match jid.local() {
-        _ if jid.domain() != host => Err(text!("only accounts of {host} can be members")),
-        Some(_) if !jid.is_bare() => Err(text!("an account address must not include a resource")),
+        _ if jid.domain() != host => Err(text!("only accounts on {host} can be members")),
+        Some(_) if !jid.is_bare() => Err(text!("an account JID must not include a resource")),
         Some(local) => Ok(local.to_owned()),
-        None => Err(text!("this is not an account address")),
+        None => Err(text!("not an account JID")),
     }
 }
 

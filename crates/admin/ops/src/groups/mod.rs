@@ -1,5 +1,6 @@
-//! Groups of accounts, which can be shared in rosters. A change is stored first, then this server notifies its clients.
-//! Other servers read the change from the database within a second.
+//! Account groups, which can be shared in rosters.
+//!
+//! A change is stored before this node notifies its clients. Peers pick it up from the database within a second.
 
 mod members;
 
@@ -26,18 +27,18 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<RevokeGroupAdmin>();
 }
 
-/// A group of accounts of one host.
+/// A group of accounts on one host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Group {
-    /// The host.
+    /// Domain of the group's host.
     pub host: String,
     /// Name, unique on the host.
     pub name: String,
-    /// Name shown in rosters. Empty: `name`.
+    /// Name shown in rosters. If empty, `name` is used.
     pub display_name: String,
     /// Description for administrators.
     pub description: String,
-    /// The rosters that show its members.
+    /// Roster sharing settings.
     pub sharing: Sharing,
     /// Number of members.
     pub members: u64,
@@ -45,18 +46,18 @@ pub struct Group {
     pub created_at: Timestamp,
 }
 
-/// The rosters that show a group's members.
+/// Controls whose rosters include a group's members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Sharing {
-    /// The users whose rosters show it.
+    /// Users who see the group in their roster.
     pub shown_to: Shown,
-    /// Names of the groups whose members see it; only with `groups` and `other-groups`.
+    /// Groups whose members see this group. Only valid with `groups` and `other-groups`.
     #[serde(default)]
     pub viewers: Vec<String>,
 }
 
-/// The users whose rosters show a group.
+/// The users who see a group in their roster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Shown {
@@ -65,33 +66,33 @@ pub enum Shown {
     Nobody,
     /// The group's members.
     Members,
-    /// All users of the host.
+    /// All users on the host.
     Host,
-    /// The group's members, and the members of chosen groups.
+    /// The group's members and the members of selected groups.
     Groups,
-    /// Only the members of chosen groups.
+    /// Only the members of selected groups.
     OtherGroups,
 }
 
-/// List the groups of one host.
+/// List a host's groups.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListGroups {
-    /// The host. Default: the first one that the token may access.
+    /// Domain of the host. Defaults to the first host that the token can access.
     pub host: Option<String>,
-    /// Only groups with this text in their name, display name or description, in upper or lower case.
+    /// Only groups whose name, display name or description contains this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of groups, by name.
+/// A page of groups, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupPage {
-    /// The groups.
+    /// Groups on this page.
     pub groups: Vec<Group>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
@@ -105,7 +106,7 @@ impl Operation for ListGroups {
     async fn run(self, cx: Call<'_>) -> Result<GroupPage, OpsError> {
         let (size, domain) = (self.page.size()?, cx.domain_or_first(self.host).await?);
         let text = self.text.to_lowercase();
-        // A host has few groups, so all are loaded and filtered here.
+        // Hosts have few groups, so load them all and filter in memory.
         let stored = cx.storage.groups().list(cx.host(&domain).await?).await?.into_iter();
         let mut groups: Vec<Group> = stored
             .filter(|group| group.name > self.page.after && matches_text(group, &text))
@@ -120,7 +121,7 @@ impl Operation for ListGroups {
 /// Show a group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowGroup {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
@@ -138,20 +139,20 @@ impl Operation for ShowGroup {
     }
 }
 
-/// Create a group without members.
+/// Create an empty group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreateGroup {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name, unique on the host.
     pub name: String,
-    /// Name shown in rosters. Empty: `name`.
+    /// Name shown in rosters. If empty, `name` is used.
     #[serde(default)]
     pub display_name: String,
     /// Description for administrators.
     #[serde(default)]
     pub description: String,
-    /// Default: shown to nobody.
+    /// Roster sharing settings. By default, the group is not shared.
     #[serde(default)]
     pub sharing: Sharing,
 }
@@ -170,7 +171,7 @@ impl Operation for CreateGroup {
         Some(
             Entry::of(target(&self.host, &self.name))
                 .after(after)
-                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was created")),
+                .logged(|actor, _, group| tracing::info!(%actor, group, "group created")),
         )
     }
 
@@ -196,15 +197,15 @@ impl Operation for CreateGroup {
 /// Replace a group's settings.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ChangeGroup {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
-    /// Name shown in rosters. Empty: `name`.
+    /// Name shown in rosters. If empty, the group's name is used.
     pub display_name: String,
     /// Description for administrators.
     pub description: String,
-    /// The rosters that show its members.
+    /// Roster sharing settings.
     pub sharing: Sharing,
 }
 
@@ -221,7 +222,7 @@ impl Operation for ChangeGroup {
         Some(
             entry
                 .after(self.sharing.describe(&self.display_name))
-                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was changed")),
+                .logged(|actor, _, group| tracing::info!(%actor, group, "group changed")),
         )
     }
 
@@ -243,14 +244,14 @@ impl Operation for ChangeGroup {
     }
 }
 
-/// Change the rosters that show a group's members.
+/// Change whose rosters include a group's members.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShareGroup {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
-    /// The rosters.
+    /// New roster sharing settings.
     pub body: Sharing,
 }
 
@@ -287,10 +288,10 @@ impl Operation for ShareGroup {
     }
 }
 
-/// Delete a group. Its members' accounts stay. Contacts that came only from this group disappear from rosters.
+/// Delete a group but keep its members' accounts. Contacts that came only from this group are removed from rosters.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteGroup {
-    /// Host of the group.
+    /// Domain of the group's host.
     pub host: String,
     /// Name of the group.
     pub group: String,
@@ -306,7 +307,7 @@ impl Operation for DeleteGroup {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             Entry::of(target(&self.host, &self.group))
-                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was deleted")),
+                .logged(|actor, _, group| tracing::info!(%actor, group, "group deleted")),
         )
     }
 
@@ -334,7 +335,7 @@ async fn find_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, sto
     Ok((id, group.ok_or_else(|| OpsError::NoGroup(target(host, name)))?))
 }
 
-/// Checks the settings of a group.
+/// Validates a group's settings and converts them for storage.
 async fn config(
     cx: Call<'_>,
     [host, name]: [&str; 2],
@@ -369,7 +370,7 @@ async fn config(
     })
 }
 
-/// Name of a group in the audit log.
+/// Formats a group's name and host for the audit log and error messages.
 fn target(host: &str, name: &str) -> String {
     format!("{name} at {host}")
 }
@@ -379,8 +380,10 @@ fn matches_text(group: &storage::Group, text: &str) -> bool {
     text.is_empty() || parts.iter().any(|part| part.to_lowercase().contains(text))
 }
 
-/// Checks a group name. Names are sent in rosters, so they must be valid in XML. They are also parts of paths in the
-/// console, where browsers remove `.` and `..`, even if they are encoded.
+/// Validates a group name.
+///
+/// Names are sent in rosters, so they must be valid XML text. They also appear in console URLs, where browsers collapse
+/// `.` and `..` segments even when percent-encoded.
 pub fn check_name(name: &str) -> Result<(), OpsError> {
     let has_wrong = name
         .chars()
@@ -399,7 +402,7 @@ pub fn check_name(name: &str) -> Result<(), OpsError> {
 }
 
 impl Shown {
-    /// Whether it needs the names of chosen groups.
+    /// Returns whether this mode takes a list of viewer groups.
     #[must_use]
     pub fn has_viewers(self) -> bool {
         self.to_stored().has_viewers()
@@ -444,7 +447,7 @@ impl Group {
 }
 
 impl fmt::Display for Group {
-    /// Says which rosters show the group, and under which name.
+    /// Describes who sees the group in their roster, and under what name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.sharing.describe(&self.display_name))
     }
@@ -455,7 +458,7 @@ impl Sharing {
         let shown = match self.shown_to {
             Shown::Nobody => "nobody".to_owned(),
             Shown::Members => "its members".to_owned(),
-            Shown::Host => "everybody of the host".to_owned(),
+            Shown::Host => "everyone on the host".to_owned(),
             Shown::OtherGroups => format!("the members of {}", self.viewers.join(", ")),
             Shown::Groups => format!("its members and to {}", self.viewers.join(", ")),
         };

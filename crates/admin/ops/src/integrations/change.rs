@@ -1,4 +1,4 @@
-//! What webhooks, feeds, hooks and rules have in common: who may see and change them, and their state.
+//! Access control, validation and status reporting shared by webhooks, feeds, hooks and rules.
 
 use integrations::{Author, Configuration, new_secret, sealing_context};
 use storage::{Integration, IntegrationKind, NewIntegration};
@@ -6,40 +6,40 @@ use storage::{Integration, IntegrationKind, NewIntegration};
 use super::Scope;
 use crate::{Role, access::is_name, lookup::prepared, operation::prelude::*};
 
-/// Maximum size of the settings of one, as JSON.
+/// Maximum size of an integration's JSON-encoded settings.
 const SETTINGS_BYTES_MAX: usize = 60_000;
 
-/// How a webhook, a feed, a hook or a rule is doing, on all servers together.
+/// Status of a webhook, feed, hook or rule, aggregated across all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IntegrationState {
-    /// Time of the oldest event that a webhook or a feed has not passed yet. None: it is up to date. A feed is so until it
-    /// is a minute behind.
+    /// Time of the oldest event in a webhook's or feed's backlog. Null if it is up to date. A feed counts as up to date
+    /// until it lags by a minute.
     pub waiting_since: Option<Timestamp>,
-    /// Size of the events since then, in bytes. Those of other subscribers count, too.
+    /// Size of the backlog in bytes, including events meant for other subscribers.
     pub waiting_bytes: u64,
-    /// Whether events have expired before it got them.
+    /// Whether any events expired before they were delivered.
     pub has_lost_events: bool,
-    /// Times that a rule has matched, or that a hook was asked.
+    /// Number of times a rule matched or a hook was called.
     pub hits: u64,
-    /// Failed requests: all of a hook, and those of a webhook since its last success.
+    /// Number of failed requests: the total for a hook, or since the last success for a webhook.
     pub failures: u64,
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
-    /// Reason of the last failure, with the node that sent the request.
+    /// The last error, including the node that sent the request.
     #[schema(value_type = Option<String>)]
     pub failure: Option<Text>,
-    /// Whether it is disabled because its creator's access has ended. Saving it enables it again.
+    /// Whether the integration was disabled because its creator lost access. Saving it re-enables it.
     pub is_disabled: bool,
 }
 
-/// A webhook, a feed, a hook or a rule was saved.
+/// Result of saving a webhook, feed, hook or rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SavedIntegration {
-    /// The new key for the signatures of a webhook or a hook. It is returned only this once.
+    /// The new signing secret for a webhook or hook. It cannot be retrieved again.
     pub secret: Option<String>,
 }
 
-/// One entry of a list.
+/// An integration as returned by `list`.
 pub(super) struct Listed<S> {
     pub(super) name: String,
     pub(super) host: Option<String>,
@@ -48,7 +48,7 @@ pub(super) struct Listed<S> {
     pub(super) state: IntegrationState,
 }
 
-/// A request to add or replace one.
+/// A request to add or replace an integration.
 pub(super) struct Change<S> {
     pub(super) name: String,
     pub(super) host: Option<String>,
@@ -89,7 +89,7 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
     };
     let (failed_at, failure) = stored.last_failure.clone().unzip();
     Ok(IntegrationState {
-        // The reader of a feed confirms its place only with its next request.
+        // A feed reader only acknowledges its position with its next request, so allow some lag.
         waiting_since: backlog
             .since
             .filter(|since| stored.kind != IntegrationKind::Feed || storage::later(*since, MINUTE) < cx.now()),
@@ -103,12 +103,12 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
     })
 }
 
-/// The entry in the audit log for a change.
+/// Builds the audit entry for a change, with the URL path redacted.
 pub(super) fn entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
     let mut shown = settings.clone();
     hide_path(&mut shown);
     let texts = if settings.reveals_texts() {
-        "with the texts of messages, "
+        "with message bodies, "
     } else {
         ""
     };
@@ -119,7 +119,7 @@ pub(super) fn entry<S: Configuration>(name: &str, host: Option<&str>, settings: 
     Entry::of(name).after(format!("{texts}for {host}: {json}"))
 }
 
-/// Whether settings that an actor with this role saves have `effect`.
+/// Returns whether saving these settings as `role` has `effect`.
 pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Effect) -> bool {
     let reveals_metadata = settings.reveals_metadata(*role == Role::Owner);
     match effect {
@@ -131,6 +131,7 @@ pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Ef
     }
 }
 
+/// Validates and stores an integration, replacing any of the same kind and name.
 pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Result<SavedIntegration, OpsError> {
     let Change {
         name,
@@ -144,6 +145,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
             text!("Use up to 64 characters: letters, digits, hyphens, underscores and dots."),
         ));
     }
+
     let own_host = match cx.actor.role() {
         Role::Host(own) => Some(own.clone()),
         _ => None,
@@ -159,10 +161,12 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     if old.is_some_and(|old| !may_change(cx.actor.role(), old)) {
         return Err(OpsError::invalid(
             "name",
-            text!("Another administrator uses this name. Choose another one."),
+            text!("This name is in use by another administrator. Choose a different one."),
         ));
     }
-    // An owner who pauses the webhook of a host's administrator does not mean to let it into private networks.
+
+    // An owner who edits a host administrator's webhook, say to pause it, must not unintentionally give it access to
+    // private networks.
     let stays_of_host = old.is_some_and(|old| !old.is_of_owner && old.host == host)
         && !settings.reveals_texts()
         && !settings.reveals_metadata(false)
@@ -175,6 +179,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         .normalise(author)
         .map_err(|it| OpsError::invalid(it.field, it.why))?;
     check_groups(cx, &settings).await?;
+
     if S::KIND == IntegrationKind::Feed && old.is_none() {
         let (scope, tokens) = (
             Scope::Events(name.clone()).to_string(),
@@ -188,6 +193,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
             return Err(OpsError::invalid("name", why));
         }
     }
+
     let is_peer = |it: &&Integration| {
         it.kind == S::KIND && it.name != name && it.is_of_owner == is_of_owner && (is_of_owner || it.host == host)
     };
@@ -204,12 +210,14 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
             text!("The lists are too long. Split them up, or use a group."),
         ));
     }
+
     let secret = (settings.url().is_some() && (wants_secret || old.is_none())).then(new_secret);
     let sealed = match &secret {
         Some((key, _)) => Some(cx.sealing.seal(&sealing_context(S::KIND, &name), key).await?),
         None => old.and_then(|old| old.secret.clone()),
     };
-    // Whoever chose the address answers for it, even after a colleague has paused it or changed its filters.
+    // The integration stays tied to the administrator who chose its URL, even if another pauses it or edits its
+    // filters.
     let keeps_parent = old.is_some_and(|old| {
         let before = serde_json::from_str::<S>(&old.settings);
         !old.is_disabled && before.is_ok_and(|mut before| before.url() == settings.url())
@@ -234,7 +242,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     })
 }
 
-/// A rule for a group with a typing error would never match, and nobody would notice.
+/// Checks that all referenced groups exist. A rule with a misspelled group would silently never match.
 async fn check_groups<S: Configuration>(cx: Call<'_>, settings: &S) -> Result<(), OpsError> {
     for (host, name) in settings
         .conditions()
@@ -253,7 +261,7 @@ pub(super) async fn remove(cx: Call<'_>, kind: IntegrationKind, name: &str) -> R
     apply(cx, cx.storage.integrations().remove(&stored).await?).await
 }
 
-/// Lets a webhook or a feed continue with the events from a time on; by default with the oldest that is kept.
+/// Moves a webhook's or feed's cursor to `since`, or to the oldest retained event if `None`.
 pub(super) async fn resend(
     cx: Call<'_>,
     kind: IntegrationKind,
@@ -269,14 +277,17 @@ pub(super) async fn resend(
     apply(cx, cx.storage.integrations().restart(&stored, position).await?).await
 }
 
-/// Applies a change on this server before the answer. The others follow within a moment.
+/// Reloads this node's integrations after a write, so that the change is live before the response is sent. Peers follow
+/// shortly.
+///
+/// `is_stored` is false if the write lost a race with another change.
 async fn apply(cx: Call<'_>, is_stored: bool) -> Result<(), OpsError> {
     if !is_stored {
         return Err(OpsError::TryLater(text!(
-            "somebody else has just changed it; try again"
+            "the integration was modified concurrently; try again"
         )));
     }
-    // The change is made, and the next attempt to read it comes by itself.
+    // The change is already committed, and a failed reload is retried automatically.
     let _ = cx.integrations.load().await;
     Ok(())
 }
@@ -304,7 +315,7 @@ pub(super) fn may_change(role: &Role, stored: &Integration) -> bool {
     }
 }
 
-/// Many services have a secret in the path or the query of their addresses.
+/// Redacts the URL's path and query, where many services embed a secret.
 fn hide_path<S: Configuration>(settings: &mut S) {
     if let Some(url) = settings.url() {
         let start = url.find("://").map_or(0, |at| at + 3);

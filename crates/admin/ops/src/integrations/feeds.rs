@@ -1,4 +1,4 @@
-//! Reading the events of a feed: page by page, or as server-sent events.
+//! Reading events from a feed, by long polling or as server-sent events (SSE).
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -15,35 +15,35 @@ use tokio::time::Instant;
 use super::{Scope, change};
 use crate::{Role, operation::prelude::*};
 
-/// Longest wait for events, in seconds. Requests have 20.
+/// Maximum long-poll duration, which must stay below the 20-second request timeout.
 const WAIT_MAX_SECS: u32 = 15;
-/// Interval at which a stream shows that it is alive, if there are no events.
+/// An idle stream sends a keepalive at this interval.
 const QUIET_MAX: Duration = Duration::from_secs(5);
-/// Time after which the events of a stream that is still open count as arrived.
+/// Streamed events count as delivered if the stream is still open this long after they were sent.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
-/// Read the next events of a feed.
+/// Read the next events from a feed.
 ///
-/// It needs a token with the scope `events:NAME`. If events have expired unread, the status is 410.
+/// Requires a token with the scope `events:NAME`. Returns status 410 if events expired before they were read.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadFeed {
     /// Name of the feed.
     pub name: String,
-    /// The last cursor that the program has handled. The server remembers it. Default: the remembered one.
+    /// Last cursor that the client has processed. The server saves it as the default for later requests.
     #[arg(long)]
     pub after: Option<String>,
-    /// Seconds to wait if there are no events, up to 15. Default: 0.
+    /// Seconds to wait for new events, up to 15. Default: 0.
     #[arg(long)]
     pub wait: Option<u32>,
 }
 
-/// The next events of a feed.
+/// A batch of events from a feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FeedPage {
-    /// The events, in order. There may be none.
+    /// Events, in order. May be empty.
     #[schema(value_type = Vec<Event>)]
     pub events: Vec<Value>,
-    /// Value of `after` for the next request.
+    /// Cursor to pass as `after` in the next request.
     pub cursor: String,
 }
 
@@ -86,14 +86,14 @@ impl Command for ReadFeed {
     }
 }
 
-/// Read the events of a feed as they happen, as server-sent events.
+/// Stream a feed's events in real time as server-sent events.
 ///
-/// Each `data` is an Event in JSON, and each `id` a cursor. Rights and errors are those of reading page by page.
+/// Each `data` field is a JSON Event, and each `id` is a cursor. Permissions and errors are the same as for polling.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct StreamFeed {
     /// Name of the feed.
     pub name: String,
-    /// The last cursor that the program has handled. Default: the one that the server remembers.
+    /// Last cursor that the client has processed. Defaults to the cursor saved on the server.
     pub after: Option<String>,
 }
 
@@ -113,6 +113,7 @@ impl Operation for StreamFeed {
         if let Some(expired) = cx.storage.events().backlog(reader.position).await?.expired {
             return Err(OpsError::EventsExpired(expired));
         }
+
         let first = format!("retry: 1000\nid: {}\n\n", reader.position);
         let stream = Box::new(EventStream {
             services: Services::clone(&cx),
@@ -120,7 +121,7 @@ impl Operation for StreamFeed {
             unconfirmed: (reader.position, Instant::now()),
             reader,
         });
-        // After the end, the client connects again, and gets the reason.
+        // On error, just end the stream. The client will reconnect and receive the error then.
         let rest = stream::unfold(stream, |mut stream| async {
             Some((stream.next().await.ok()??, stream))
         });
@@ -131,24 +132,24 @@ impl Operation for StreamFeed {
     }
 }
 
-/// Whether the actor can see this feed and an owner has set it up. Other feeds carry no message events.
+/// Returns whether the feed is visible to the actor and was set up by an owner. Only such feeds carry message events.
 async fn is_owners_feed(cx: Call<'_>, name: &str) -> Result<bool, OpsError> {
     let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
     Ok(feed.is_some_and(|feed| feed.is_of_owner && change::is_visible(cx.actor.role(), &feed)))
 }
 
-/// A program that reads a feed.
+/// An API client's read position in a feed.
 struct Reader {
     feed: Integration,
     filter: Filter,
     position: i64,
-    /// Tells the reader's token from a later one with the same name.
+    /// Distinguishes the reader's token from a later one with the same name.
     token_created_at: Option<Timestamp>,
     _permit: Permit<String>,
 }
 
 impl Reader {
-    /// Checks the rights, and notes that the events up to `after` have arrived.
+    /// Authorizes the reader and acknowledges all events up to `after`.
     async fn open(cx: Call<'_>, name: &str, after: Option<&str>) -> Result<Self, OpsError> {
         let no_scope = || OpsError::NoScope(Scope::Events(name.to_owned()).to_string());
         let (role, has_scope) = match cx.actor.role() {
@@ -164,6 +165,7 @@ impl Reader {
             return Err(no_scope());
         }
         let _permit = cx.integrations.admit_reader(name).ok_or(OpsError::TooFast)?;
+
         let mut position = feed.position;
         if let Some(after) = after.filter(|after| !after.is_empty()) {
             // After a restore, the cursor may be ahead of the stream, but it is never ahead of the clock.
@@ -172,12 +174,13 @@ impl Reader {
             let cursor = after.parse().ok().filter(|cursor| *cursor <= newest);
             position = feed.start_position.max(cursor.ok_or_else(|| OpsError::Malformed {
                 field: "after",
-                why: text!("This cursor is not valid. Use the cursor of an event or a page, or leave it out."),
+                why: text!("Invalid cursor. Use the cursor from an event or a page, or omit it."),
             })?);
             if position.min(last) > feed.position {
                 cx.storage.integrations().advance(&feed, position.min(last)).await?;
             }
         }
+
         let token = match cx.actor {
             Actor::Token { name, .. } => cx.storage.api_tokens().by_name(name).await?,
             Actor::Local { .. } | Actor::Account { .. } => None,
@@ -197,12 +200,12 @@ struct EventStream {
     services: Services,
     actor: Actor,
     reader: Reader,
-    /// A position that was sent, and the time of that.
+    /// A position that has been sent but not yet acknowledged, and when it was recorded.
     unconfirmed: (i64, Instant),
 }
 
 impl EventStream {
-    /// The next part of the response. `None` at its end.
+    /// Returns the next chunk of the response, or `None` to end the stream.
     async fn next(&mut self) -> Result<Option<String>, OpsError> {
         let (integrations, reader) = (&self.services.integrations, &self.reader);
         let page = integrations.read(&reader.filter, reader.position, QUIET_MAX).await?;
@@ -221,7 +224,7 @@ impl EventStream {
         }))
     }
 
-    /// Whether the feed and the token are as they were. Confirms what was sent a while ago.
+    /// Acknowledges events sent at least `CONFIRM_AFTER` ago, and returns whether the feed and the token are unchanged.
     async fn check(&mut self) -> Result<bool, OpsError> {
         let (stored, feed) = (self.services.storage.integrations(), &self.reader.feed);
         if self.unconfirmed.1.elapsed() >= CONFIRM_AFTER {

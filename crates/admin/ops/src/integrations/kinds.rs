@@ -1,4 +1,5 @@
-//! The operations on webhooks, feeds, hooks and rules. They differ only in their settings.
+//! List, set and remove operations for webhooks, feeds, hooks and rules. They differ only in their settings type, so
+//! macros generate them.
 
 use integrations::{Conditions, Configuration, HookSettings, RuleSettings, Subscription, WebhookSettings};
 
@@ -16,26 +17,26 @@ macro_rules! kind {
         #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
         pub struct $list {}
 
-        /// All of one kind that the caller may see.
+        /// All integrations of this kind that are visible to the caller.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
         pub struct $output {
-            /// They are sorted by name.
+            /// Integrations, sorted by name.
             pub $plural: Vec<$entry>,
         }
 
-        /// Settings and state. Whoever may not change it does not see the path of its address.
+        /// An integration's settings and status. The URL path is redacted for callers who cannot modify it.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
         pub struct $entry {
-            /// Its name.
+            /// Unique name.
             pub name: String,
-            /// The only host that it is for. None: the whole server.
+            /// Host that the integration is restricted to. Null if it is server-wide.
             pub host: Option<String>,
-            /// Whether the caller may change it.
+            /// Whether the caller can modify the integration.
             pub may_change: bool,
-            /// Its settings.
+            /// Current settings.
             #[serde(flatten)]
             pub settings: $settings,
-            /// Its state.
+            /// Delivery status and counters.
             pub state: IntegrationState,
         }
 
@@ -55,17 +56,17 @@ macro_rules! kind {
         $(#[doc = $set_doc])+
         #[derive(Debug, Serialize, Deserialize, ToSchema, Args)]
         pub struct $set {
-            /// Its name: letters, digits, `-`, `_` and `.`.
+            /// Unique name: letters, digits, `-`, `_` and `.`.
             pub name: String,
-            /// The only host that it is for. Default: all that the administrator has.
+            /// Host to restrict the integration to. Defaults to all hosts that the administrator manages.
             #[arg(long)]
             pub host: Option<String>,
-            /// Its settings.
+            /// New settings.
             #[serde(flatten)]
             #[command(flatten)]
             pub settings: $settings,
             $(
-                /// Make a new key for the signatures. The old one ends at once.
+                /// Rotate the signing secret. The old secret stops being used immediately.
                 #[serde(default)]
                 #[arg(long)]
                 pub $new_secret: bool,
@@ -96,15 +97,15 @@ macro_rules! kind {
 
         impl Command for $set {
             fn print(&self, saved: &SavedIntegration) -> Printout {
-                // Scripts keep the output as the key.
-                Printout::from(saved.secret.clone().unwrap_or_default()).with_note(Some(format!("{} is saved", self.name)))
+                // Scripts capture stdout as the secret, so the confirmation goes in a note.
+                Printout::from(saved.secret.clone().unwrap_or_default()).with_note(Some(format!("{} saved", self.name)))
             }
         }
 
         $(#[doc = $remove_doc])+
         #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
         pub struct $remove {
-            /// Name from the list.
+            /// Name, as listed.
             pub name: String,
         }
 
@@ -126,7 +127,7 @@ macro_rules! kind {
 
         impl Command for $remove {
             fn print(&self, (): &()) -> Printout {
-                format!("{} is removed", self.name).into()
+                format!("{} removed", self.name).into()
             }
         }
     };
@@ -137,9 +138,9 @@ macro_rules! resend {
         $(#[doc = $doc])+
         #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
         pub struct $resend {
-            /// Name from the list.
+            /// Name, as listed.
             pub name: String,
-            /// Time of the first event. Earlier ones that still wait are left out. Default: the oldest that is kept.
+            /// Time to resume from. Earlier pending events are skipped. Defaults to the oldest retained event.
             #[serde(default, deserialize_with = "read_time")]
             #[arg(long, value_parser = parse_time)]
             pub since: Option<Timestamp>,
@@ -163,8 +164,8 @@ macro_rules! resend {
 
         impl Command for $resend {
             fn print(&self, (): &()) -> Printout {
-                let since = self.since.map_or_else(|| "the oldest that is kept".to_owned(), time_text);
-                format!("{} continues with the events from {since}", self.name).into()
+                let since = self.since.map_or_else(|| "the oldest retained event".to_owned(), time_text);
+                format!("{} will resume from {since}", self.name).into()
             }
         }
     };
@@ -172,25 +173,25 @@ macro_rules! resend {
 
 kind! {
     "webhook", WebhookSettings, [RevealsContent, RevealsMetadata, LastingAccess, Outbound];
-    /// List the webhooks, with their delays and failures.
+    /// List webhooks with their backlog and failures.
     ListWebhooks -> WebhookList { webhooks: Webhook }
-    /// Add a webhook and show the key for its signatures, or replace all settings of one.
+    /// Add a webhook and show its signing secret, or replace an existing webhook's settings.
     SetWebhook with new_secret;
-    /// Remove a webhook. The events that wait for it are not sent.
+    /// Remove a webhook. Its pending events are not delivered.
     RemoveWebhook;
 }
 
 resend! {
     "webhook", WebhookSettings;
-    /// Send the events of a webhook again, or skip some.
+    /// Replay or skip a webhook's events.
     ResendWebhook
 }
 
 kind! {
     "feed", Subscription, [RevealsContent, RevealsMetadata, LastingAccess];
-    /// List the feeds, with their delays.
+    /// List feeds with their backlog.
     ListFeeds -> FeedList { feeds: Feed }
-    /// Add a feed, or replace all settings of one. It has the events from now on.
+    /// Add a feed, or replace an existing feed's settings. A new feed contains only future events.
     SetFeed;
     /// Remove a feed.
     RemoveFeed;
@@ -198,15 +199,15 @@ kind! {
 
 resend! {
     "feed", Subscription;
-    /// Set the place at which a reader without a cursor continues.
+    /// Move a feed's saved cursor, from which readers resume by default.
     ResendFeed
 }
 
 kind! {
     "hook", HookSettings, [RevealsContent, LastingAccess, Outbound];
-    /// List the hooks, with their failures.
+    /// List hooks with their failures.
     ListHooks -> HookList { hooks: Hook }
-    /// Add a hook and show the key for its signatures, or replace all settings of one.
+    /// Add a hook and show its signing secret, or replace an existing hook's settings.
     SetHook with new_secret;
     /// Remove a hook.
     RemoveHook [LastingAccess];
@@ -214,9 +215,9 @@ kind! {
 
 kind! {
     "rule", RuleSettings, [LastingAccess];
-    /// List the rules, with their hits.
+    /// List rules with their hit counts.
     ListRules -> RuleList { rules: Rule }
-    /// Add a rule, or replace all settings of one.
+    /// Add a rule, or replace an existing rule's settings.
     SetRule;
     /// Remove a rule.
     RemoveRule [LastingAccess];
@@ -224,7 +225,7 @@ kind! {
 
 impl Command for ListWebhooks {
     fn print(&self, list: &WebhookList) -> Printout {
-        Printout::table(&list.webhooks, ["NAME", "HOST", "ADDRESS", "EVENTS", "STATE"], |it| {
+        Printout::table(&list.webhooks, ["NAME", "HOST", "URL", "EVENTS", "STATE"], |it| {
             let settings = &it.settings;
             let failure = it.state.failure.as_ref().map(ToString::to_string);
             let cause = if it.state.is_disabled {
@@ -266,11 +267,11 @@ impl Command for ListHooks {
         let headings = [
             "NAME",
             "HOST",
-            "ADDRESS",
-            "CASES",
+            "URL",
+            "CONDITIONS",
             "PAUSED",
             "DISABLED",
-            "ASKED",
+            "CALLS",
             "FAILED",
             "LAST FAILURE",
         ];
@@ -305,7 +306,7 @@ impl Command for ListRules {
     fn print(&self, list: &RuleList) -> Printout {
         let mut rules = list.rules.clone();
         rules.sort_by_key(|rule| rule.settings.order);
-        Printout::table(&rules, ["ORDER", "NAME", "HOST", "CASES", "EFFECT", "HITS"], |it| {
+        Printout::table(&rules, ["ORDER", "NAME", "HOST", "CONDITIONS", "EFFECT", "HITS"], |it| {
             let effect = format!("{:?}", it.settings.effect).to_lowercase();
             [
                 it.settings.order.to_string(),
@@ -324,7 +325,7 @@ impl Command for ListRules {
 }
 
 fn events(subscription: &Subscription) -> String {
-    let texts = if subscription.texts { " with texts" } else { "" };
+    let texts = if subscription.texts { " with bodies" } else { "" };
     format!(
         "{}{}{texts}",
         subscription.types.join(","),
@@ -357,7 +358,7 @@ fn part(word: &str, list: &[String]) -> String {
 fn delay(state: &IntegrationState) -> String {
     let delay = state
         .waiting_since
-        .map(|since| format!("events wait since {}", time_text(since)));
+        .map(|since| format!("events pending since {}", time_text(since)));
     let loss = if state.has_lost_events {
         "; some have expired"
     } else {

@@ -1,12 +1,10 @@
-//! Operations for other programs, and on their settings.
+//! Operations that configure integrations, and those that external API clients call.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | listing, setting and removing webhooks, feeds, hooks and rules | `kinds`, `change` |
-//! | reading a feed | `feeds` |
-//! | sending a message; its idempotency key | `send` |
-//! | secret addresses of rooms | `room_webhooks` |
-//! | what a token with scopes may do | `scopes` |
+//! - `kinds`, `change`: managing webhooks, feeds, hooks and rules
+//! - `feeds`: reading events from a feed
+//! - `send`: sending messages, with idempotency keys
+//! - `room_webhooks`: incoming webhooks that post to rooms
+//! - `scopes`: the permissions of scoped tokens
 
 mod change;
 mod feeds;

@@ -1,4 +1,4 @@
-//! Webhooks of rooms: secret addresses at which monitoring and build tools post.
+//! Incoming room webhooks: secret URLs that let tools such as monitoring and CI systems post to a room.
 
 use std::net::IpAddr;
 
@@ -14,35 +14,35 @@ use crate::{
     rooms::{domains_of, find_room, room_change},
 };
 
-/// Path of the secret addresses on the listener for browsers. The secret follows.
+/// URL path prefix for room webhooks on the HTTP listener. It is followed by the secret.
 pub const ROOM_WEBHOOK_PATH: &str = "/room-webhooks/";
 const WEBHOOKS_MAX: usize = 20;
 const NAME_BYTES_MAX: usize = 64;
-/// Length at which a text is cut, in bytes. An alarm that is cut is better than none.
+/// Longer messages are truncated rather than rejected, because a partial alert is better than none.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 
-/// List the webhooks of a room.
+/// List a room's incoming webhooks.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListRoomWebhooks {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
 }
 
-/// The webhooks of a room.
+/// A room's incoming webhooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomWebhookList {
-    /// The webhooks, by name.
+    /// Webhooks, sorted by name.
     pub webhooks: Vec<RoomWebhook>,
 }
 
-/// A secret address at which a program posts to a room.
+/// An incoming webhook, which posts to a room through a secret URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomWebhook {
-    /// Its name, which is the nickname of its messages.
+    /// Webhook name, also used as the nickname on its messages.
     pub name: String,
-    /// Time at which it got its address.
+    /// When the current URL was generated.
     pub created_at: Timestamp,
-    /// Whether it is disabled because its creator's access has ended. Adding it again gives it a new address.
+    /// Whether the webhook was disabled because its creator lost access. Add it again to get a new URL.
     pub is_disabled: bool,
 }
 
@@ -78,19 +78,19 @@ impl Command for ListRoomWebhooks {
     }
 }
 
-/// Give a room a secret address that takes messages in Slack's format, and show it. An existing one gets a new address.
+/// Add a Slack-compatible incoming webhook to a room and show its secret URL. An existing webhook gets a new URL.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct AddRoomWebhook {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
-    /// Name of the webhook, which is the nickname of its messages.
+    /// Webhook name, also used as the nickname on its messages.
     pub name: String,
 }
 
-/// The address of a room's webhook.
+/// A room webhook's secret URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomWebhookAddress {
-    /// The address. It is returned only this once.
+    /// The URL. It cannot be retrieved again.
     pub url: String,
     /// Whether the room is temporary. If so, the webhook is deleted with it when the last occupant leaves.
     pub is_room_temporary: bool,
@@ -127,6 +127,7 @@ impl Operation for AddRoomWebhook {
                 max = WEBHOOKS_MAX
             )));
         }
+
         let secret = Token::generate();
         let parent = cx.parent().await?;
         rooms
@@ -156,12 +157,12 @@ impl Command for AddRoomWebhook {
     }
 }
 
-/// Remove a webhook of a room. Its address ends at once.
+/// Remove a room webhook. Its URL stops working immediately.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveRoomWebhook {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
-    /// Name from the list.
+    /// Webhook name, as listed.
     pub name: String,
 }
 
@@ -185,16 +186,16 @@ impl Operation for RemoveRoomWebhook {
 
 impl Command for RemoveRoomWebhook {
     fn print(&self, (): &()) -> Printout {
-        format!("{} is removed", self.name).into()
+        format!("{} removed", self.name).into()
     }
 }
 
 impl Services {
-    /// Admits a request to a room webhook. `secret` is the last part of its URL.
+    /// Authenticates a request to a room webhook. `secret` is the last segment of its URL.
     ///
     /// # Errors
-    /// [`OpsError::NoIntegration`] if the secret is unknown or its host is disabled; also if the address has too many
-    /// pending requests, or the database fails.
+    /// Returns [`OpsError::NoIntegration`] if the secret is unknown or its host is disabled. Also fails if the IP
+    /// address has too many pending requests, or on a database error.
     #[crate::boxed]
     pub async fn admit_room_webhook(&self, secret: &str, from: IpAddr) -> Result<Grant<(WebhookRoom, Host)>, OpsError> {
         let arrival = self
@@ -220,11 +221,11 @@ fn unknown() -> OpsError {
     OpsError::NoIntegration(String::new())
 }
 
-/// Post a text to the room of a webhook. The server runs it for whoever knows the secret.
+/// Post a message to a webhook's room. The server runs this on behalf of any client that knows the secret.
 pub struct PostToRoom {
     /// The result of [`Services::admit_room_webhook`].
     pub grant: Grant<(WebhookRoom, Host)>,
-    /// The text. Characters that XML cannot have are left out, such as those of a terminal's colours.
+    /// Message text. Characters that are invalid in XML, such as terminal escape codes, are stripped.
     pub text: String,
 }
 
@@ -244,6 +245,7 @@ impl Operation for PostToRoom {
         if !cx.integrations.admit_post(room.as_str(), &webhook.name) {
             return Err(OpsError::TooFast);
         }
+
         self.text.retain(is_character);
         if self.text.len() > TEXT_BYTES_MAX {
             self.text
@@ -253,7 +255,7 @@ impl Operation for PostToRoom {
             .to(room)
             .id(&base::random::hex_id());
         let message = message.child(&Element::new("body", ns::CLIENT).text(&self.text));
-        // The host has no account, so nothing is stored for it.
+        // The sender is the host itself, which has no account, so no sent copy is stored.
         let sender = Account::anonymous(host.domain.parse().map_err(|_| unknown())?);
         send(router, &Arc::new(sender), as_post(message, Some(&webhook.name))).await
     }

@@ -1,4 +1,4 @@
-//! Scopes: the only things that the token of a program may do.
+//! Scopes, which restrict an API token to specific actions.
 
 use std::{fmt, str::FromStr};
 
@@ -6,14 +6,14 @@ use protocol::Jid;
 
 use crate::{access::is_name, lookup::account_address, operation::prelude::*};
 
-/// One right of a program.
+/// A single permission granted to a scoped token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
-    /// `send:bot@example.org`: to send messages as this account.
+    /// `send:bot@example.org`: send messages as this account.
     Send(Jid),
-    /// `send:*`: to send messages for any account. Each one is in the audit log.
+    /// `send:*`: send messages as any account. Every message is recorded in the audit log.
     SendForAnybody,
-    /// `events:NAME`: to read this feed.
+    /// `events:NAME`: read this feed.
     Events(String),
 }
 

@@ -1,4 +1,7 @@
-//! Messages that programs send. They take the way of a client's messages.
+//! Sending messages through the API. They are routed exactly like messages from a client.
+//!
+//! Requests that share a sender and an idempotency key send at most one message. A request claims the key, sends the
+//! message and marks the key as sent. If it dies midway, a retry checks the message log before reclaiming the key.
 
 use std::time::Duration;
 
@@ -17,66 +20,67 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Maximum size of a message. Other servers take no more than 128 KiB.
+/// Leaves headroom below the 128 KiB that remote servers accept.
 const MESSAGE_BYTES_MAX: usize = 100 * 1024;
 const KEY_BYTES_MAX: usize = 255;
-/// Timeout for the database, or for a room, to take a message.
+/// Time allowed for the database or a room to accept a message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for which a repeated request waits for the first one, and the interval at which it looks.
+/// Maximum time a duplicate request waits for the original to finish.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which an attempt that has not ended counts as dead.
+/// An unfinished attempt is presumed dead after this long.
 const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 
-/// Send a message to a user or to a chat room.
+/// Send a message to a user or a chat room.
 ///
-/// It needs a token with the scope `send:ADDRESS` or `send:*`. The answer comes when the message is stored.
+/// Requires a token with the scope `send:ADDRESS` or `send:*`. Returns once the message is stored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct SendMessage {
-    /// The account that sends it. Default: the only one in the scopes of the token.
+    /// Sending account. Optional if the token's scopes name exactly one account.
     #[arg(long, required = true, value_name = "ACCOUNT")]
     pub from: Option<String>,
-    /// Address of a user on any server, or of a room on this one.
+    /// JID of a local or remote user, or of a local room.
     #[arg(value_name = "ACCOUNT")]
     pub to: String,
-    /// The text.
+    /// Message body.
     #[serde(default)]
     pub text: String,
-    /// A subject. Not for rooms.
+    /// Message subject. Not allowed for rooms.
     #[arg(long)]
     pub subject: Option<String>,
-    /// Nickname in the room. Default: the one that the account has there, or its name.
+    /// Nickname to use in the room. Defaults to the account's nickname there, or its username.
     #[arg(long)]
     pub nickname: Option<String>,
-    /// Type of a message to a user. Default: `chat`.
+    /// Message type, when sending to a user. Default: `chat`.
     #[arg(long)]
     pub kind: Option<MessageKind>,
-    /// Further elements of the message, as XML.
+    /// Additional child elements, as XML.
     #[arg(long)]
     pub xml: Option<String>,
-    /// A request with the same key and sender within 24 hours sends nothing, and gets the same ID.
+    /// Makes retries safe: for 24 hours, a request with the same key and sender returns the original ID without sending
+    /// again.
     #[arg(long)]
     pub idempotency_key: Option<String>,
 }
 
-/// Type of a message (RFC 6121 §5.2.2).
+/// Message type (RFC 6121 §5.2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum MessageKind {
     /// Part of a conversation.
     Chat,
-    /// A single message.
+    /// A standalone message.
     Normal,
-    /// A notice for those who are online. It is not stored.
+    /// A notice for online recipients only. It is not stored.
     Headline,
 }
 
 /// A message that was sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SentMessage {
-    /// Its ID. Receipts, replies and corrections name it.
+    /// Message ID, as referenced by receipts, replies and corrections.
     pub id: String,
-    /// Whether an earlier request with the same idempotency key has sent it.
+    /// Whether an earlier request with the same idempotency key already sent the message.
     pub is_repeated: bool,
 }
 
@@ -89,7 +93,7 @@ impl Operation for SendMessage {
     const EFFECTS: &[Effect] = &[];
     type Output = SentMessage;
 
-    /// The messages of a bot's own account are no operations of an administrator.
+    /// Skips the audit entry when a bot sends from its own account, which is not an administrative action.
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let is_own = self
             .sender(cx.actor)
@@ -109,6 +113,7 @@ impl Operation for SendMessage {
         if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
             return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));
         }
+
         let Some(key) = key else {
             let id = base::random::hex_id();
             return send(router, &account, message.id(&id))
@@ -134,13 +139,14 @@ impl Operation for SendMessage {
         } else {
             LogDirection::Sent
         };
+
         let attempt = claim(router, first, row).await?;
         if !attempt.is_sent {
             let (sent, keys) = (
                 send(router, &account, message.id(&attempt.message_id)).await,
                 cx.storage.idempotency_keys(),
             );
-            // If one of these fails, the next attempt looks for the message in the log.
+            // Errors can be ignored here, because a retry falls back to checking the message log.
             match &sent {
                 Ok(()) => _ = keys.mark_sent(&attempt).await,
                 Err(OpsError::InDoubt) => {}
@@ -164,7 +170,7 @@ impl Command for SendMessage {
 }
 
 impl SendMessage {
-    /// The sender, if the actor may send for it.
+    /// Determines the sending account and checks that the actor may send as it.
     fn sender(&self, actor: &Actor) -> Result<Jid, OpsError> {
         let from = match (
             &self.from,
@@ -198,11 +204,11 @@ impl SendMessage {
         }
     }
 
-    /// The stanza, without sender and ID.
+    /// Builds the stanza, leaving `from` and `id` unset.
     fn message(&self, router: &Router) -> Result<Stanza, OpsError> {
         let to = self.to.trim().parse::<Jid>().ok();
         let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
-        let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room address.")))?;
+        let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room JID.")))?;
         let is_for_room = router.trust_policy().is_relay(&to);
         let unfit = [
             ("nickname", !is_for_room && self.nickname.is_some()),
@@ -215,6 +221,7 @@ impl SendMessage {
                 text!("This field cannot be used with this kind of recipient."),
             ));
         }
+
         let kind = match self.kind {
             _ if is_for_room => MessageType::Groupchat,
             None | Some(MessageKind::Chat) => MessageType::Chat,
@@ -259,14 +266,14 @@ fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> 
     let wrong = || {
         OpsError::invalid(
             field,
-            text!("the text has characters that are not allowed in a message"),
+            text!("the text contains characters that are not allowed in a message"),
         )
     };
     text.chars().all(is_character).then_some(text).ok_or_else(wrong)
 }
 
 fn parse_elements(xml: &str) -> Result<Children, OpsError> {
-    // The last element shows that the text has not closed the message itself.
+    // The random sentinel element detects input that closes `<message/>` early.
     let end = base::random::hex_id();
     let parsed = Stanza::parse(format!("<message>{xml}<end{end}/></message>").as_bytes()).ok();
     let mut children = parsed.map(|message| message.children).unwrap_or_default();
@@ -276,14 +283,14 @@ fn parse_elements(xml: &str) -> Result<Children, OpsError> {
     }
 }
 
-/// Marks a message for a room as that of a program, which is not in the room.
+/// Marks a groupchat message as an API post, whose sender need not be an occupant.
 pub(super) fn as_post(message: Stanza, nickname: Option<&str>) -> Stanza {
     message.child(&Element::new("post", ns::ROOM_POST).maybe_attr("nick", nickname))
 }
 
-/// Sends a message, and waits until it is stored.
+/// Sends a message and waits until it is stored.
 pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: Stanza) -> Result<(), OpsError> {
-    // Several slow hooks must not keep an attempt alive until another one takes its key.
+    // Bound the total time, or several slow hooks could keep this attempt alive after a retry has reclaimed its key.
     let sent = timeout(SEND_TIMEOUT + WAIT_MAX, router.send_as(account, message)).await;
     let sent = sent.map_err(|_| OpsError::InDoubt)?.map_err(not_sent)?;
     let answer = sent.answer(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
@@ -296,17 +303,18 @@ pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: 
 fn not_sent(error: StanzaError) -> OpsError {
     let (condition, why) = (
         error.condition.as_str(),
-        error.text.unwrap_or_else(|| "no reason is given".into()),
+        error.text.unwrap_or_else(|| "no reason given".into()),
     );
-    let why = text!("the message was refused: {why} ({condition})");
+    let why = text!("the message was rejected: {why} ({condition})");
     match error.kind == ErrorType::Wait && error.condition != Condition::RemoteServerNotFound {
         true => OpsError::TryLater(why),
         false => OpsError::NotSent(why),
     }
 }
 
-/// Gets an idempotency key for this request. If the attempt that is returned is sent, another request was first. `row` is
-/// the kind of row that the message has in the log once it is safe.
+/// Claims the idempotency key for this request. If the returned attempt is already sent, another request won the race.
+///
+/// `row` identifies the message log entry whose presence proves that the message was committed.
 async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result<SendAttempt, OpsError> {
     let (keys, deadline) = (router.storage().idempotency_keys(), Instant::now() + WAIT_MAX);
     loop {
@@ -320,7 +328,7 @@ async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result
             }
             Some(attempt) if attempt.is_sent || attempt.message_id == first.message_id => return Ok(attempt),
             Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_MAX) < now => {
-                // Its server may have died, before or after the commit.
+                // The other attempt's node may have crashed either before or after committing the message.
                 router.forwarder().complete_log().await?;
                 if keys.is_logged(&other, row).await? {
                     keys.mark_sent(&other).await?;

@@ -1,9 +1,6 @@
-//! Invitations: links with which people create an account, add a contact, or set a new password.
+//! Invitations: links that let the recipient create an account, add a contact or reset a password.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | making, listing and revoking | here |
-//! | the links of an invitation, and what the invited person does | `redeem` |
+//! This module creates, lists and revokes them. `redeem` builds the links and handles the recipient's side.
 
 mod redeem;
 
@@ -41,55 +38,54 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<MailPasswordLink>();
 }
 
-/// Longest life of an invitation in days.
+/// Maximum lifetime of an invitation, in days.
 pub const INVITATION_DAYS_MAX: u32 = 365;
-/// Most people who can use one invitation.
+/// Maximum number of times one invitation can be used.
 pub const INVITATION_USES_MAX: u32 = Stored::MAX_USES;
-/// Days until a link for a new password expires, by default. It opens an account, so they are few.
+/// Default lifetime of a password reset link. Kept short because the link grants access to an account.
 pub const PASSWORD_LINK_DAYS: u32 = 2;
-/// Longest life of a link for a new password in days.
 const PASSWORD_LINK_DAYS_MAX: u32 = 30;
-/// Days until an invitation expires, by default.
+/// Default lifetime of an invitation.
 const INVITATION_DAYS: u32 = 7;
 
-/// List the valid invitations of one host, latest first.
+/// List a host's valid invitations, newest first.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListInvitations {
-    /// The host. Default: the first one that the token may access.
+    /// Domain of the host. Defaults to the first host that the token can access.
     pub host: Option<String>,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of valid invitations, latest first.
+/// A page of valid invitations, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InvitationPage {
-    /// The invitations.
+    /// Invitations on this page.
     pub invitations: Vec<Invitation>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A valid invitation. Its link is not stored, only a hash.
+/// A valid invitation. The link is not included, because only a hash of it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Invitation {
-    /// ID.
+    /// Invitation ID.
     pub id: String,
-    /// The host.
+    /// Domain of the host.
     pub host: String,
     /// Purpose of the invitation.
     pub purpose: InvitationFor,
-    /// Name of the new account. None: the invited person chooses it.
+    /// Username reserved for the new account. Null if the invitee chooses it.
     pub name: Option<String>,
-    /// Real name of the invited person.
+    /// The invitee's full name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_name: Option<String>,
-    /// The account that becomes a contact of the invited people, or that gets a new password.
+    /// Account that is added to the invitee's roster, or whose password is reset.
     pub account: Option<String>,
-    /// Administrator or user who made it.
+    /// Administrator or user who created the invitation.
     pub made_by: String,
-    /// Number of times that it can still be used.
+    /// Number of remaining uses.
     pub uses: u32,
     /// Creation time.
     pub created_at: Timestamp,
@@ -101,11 +97,11 @@ pub struct Invitation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum InvitationFor {
-    /// A new account.
+    /// Create an account.
     Account,
-    /// A new contact.
+    /// Add a contact.
     Contact,
-    /// A new password.
+    /// Reset a password.
     Password,
 }
 
@@ -127,42 +123,42 @@ impl Operation for ListInvitations {
     }
 }
 
-/// Create an invitation for new accounts, and show its links.
+/// Create an invitation to register an account, and show its links.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreateInvitation {
-    /// Host of the new accounts.
+    /// Host on which the accounts will be created.
     pub host: String,
-    /// Name of the new account, without the host. Default: the invited person chooses it.
+    /// Username for the new account, without the domain. By default, the invitee chooses it.
     #[serde(default)]
     pub name: String,
-    /// Real name of the invited person, for the vCard of the new account.
+    /// The invitee's full name, for the new account's vCard.
     #[serde(default)]
     pub full_name: String,
-    /// Email address of the invited person, for the vCard of the new account.
+    /// The invitee's email address, for the new account's vCard.
     #[serde(default)]
     pub email: String,
-    /// Account that becomes a contact of the invited people. Default: none.
+    /// Account to add as a contact for each invitee. Default: none.
     #[serde(default)]
     pub contact: String,
     /// Groups that the new accounts join.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// Number of people who can use it, 1 to 1000. Default: 1.
+    /// Number of times the invitation can be used, 1 to 1000. Default: 1.
     pub uses: Option<u32>,
-    /// Days until it expires, 1 to 365. Default: 7.
+    /// Days until the invitation expires, 1 to 365. Default: 7.
     pub days: Option<u32>,
 }
 
-/// The links of a new invitation. They are returned only this once.
+/// A new invitation's links. They cannot be retrieved again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedInvitation {
-    /// ID.
+    /// Invitation ID.
     pub id: String,
-    /// Address of a web page that explains everything.
+    /// URL of the landing page with instructions.
     pub page: String,
-    /// Address that opens a chat client. None for a new password.
+    /// XMPP URI that opens a chat client. Null for a password reset.
     pub uri: Option<String>,
-    /// Whether only browsers on the server's own machine can open the page.
+    /// Whether the page is only reachable from the server's own machine.
     pub is_local: bool,
     /// Expiry time.
     pub expires_at: Timestamp,
@@ -198,9 +194,10 @@ impl Operation for CreateInvitation {
         let card = new_card(&self.full_name, &self.email)?;
         if (localpart.is_some() || card.is_some()) && uses != 1 {
             return Err(OpsError::Field(text!(
-                "an invitation that reserves a name can be used by only one person"
+                "an invitation that reserves a name can be used only once"
             )));
         }
+
         let account = match self.contact.trim() {
             "" => None,
             address => Some(contact(cx, &self.host, host, address).await?),
@@ -216,6 +213,7 @@ impl Operation for CreateInvitation {
         }
         groups.sort_unstable();
         groups.dedup();
+
         let new = NewInvitation {
             localpart,
             account,
@@ -228,8 +226,9 @@ impl Operation for CreateInvitation {
     }
 }
 
-/// Make an invitation in the name of a user, who becomes a contact of the invited person (XEP-0401 §5.1). The person
-/// can also create an account if the settings allow that, or the user is an administrator of the host.
+/// Create an invitation on behalf of a user, who becomes the invitee's contact (XEP-0401 §5.1).
+///
+/// The invitee can also register an account if `invitations.by_users` is enabled or the user administers the host.
 #[derive(Debug, Default)]
 pub struct InviteContact;
 
@@ -255,20 +254,21 @@ impl Operation for InviteContact {
         } else {
             InvitationPurpose::Contact
         };
+
         let new = NewInvitation {
             account: Some(account.id),
             ..for_one(cx, account.host, purpose, settings.user_days)
         };
         let links = add(cx, new).await?;
-        tracing::info!(user = %cx.actor, can_register, "a user made an invitation");
+        tracing::info!(user = %cx.actor, can_register, "invitation created by user");
         Ok(links)
     }
 }
 
-/// Revoke an invitation. Its links are not valid any more.
+/// Revoke an invitation, invalidating its links.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeInvitation {
-    /// ID from the list.
+    /// Invitation ID, as listed.
     pub id: String,
 }
 
@@ -296,11 +296,11 @@ impl Command for RevokeInvitation {
     const COMMAND: &str = "invite.revoke";
 
     fn print(&self, (): &()) -> Printout {
-        "the invitation is revoked".into()
+        "invitation revoked".into()
     }
 }
 
-/// Create a link with which the user of an account sets a new password. The old one is valid until then.
+/// Create a password reset link for an account. The old password stays valid until the link is used.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreatePasswordLink {
     /// Bare JID of the account.
@@ -342,7 +342,7 @@ impl Operation for CreatePasswordLink {
     }
 }
 
-/// Email a password reset link to an account's confirmed recovery address.
+/// Email a password reset link to an account's confirmed recovery email address.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct MailPasswordLink {
     /// Bare JID of the account.
@@ -351,12 +351,12 @@ pub struct MailPasswordLink {
     pub days: Option<u32>,
 }
 
-/// A link for a new password that was sent by mail.
+/// Result of emailing a password reset link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SentPasswordLink {
-    /// The account.
+    /// Bare JID of the account.
     pub jid: String,
-    /// Mail address that got the link.
+    /// Email address that the link was sent to.
     pub address: String,
 }
 
@@ -379,7 +379,7 @@ impl Operation for MailPasswordLink {
         }
         let Some(address) = found.active_recovery_address(&cx).await? else {
             return Err(OpsError::Refused(text!(
-                "{account} has no active recovery address: create a link and deliver it yourself"
+                "{account} has no active recovery email address: create a link and deliver it yourself"
             )));
         };
         let links = cx
@@ -394,11 +394,11 @@ impl Operation for MailPasswordLink {
     }
 }
 
-/// Send a link for a new password that its user has asked for. Anybody can ask, so it lasts only an hour.
+/// Email a self-service password reset link. Anyone can request one, so it expires after an hour.
 pub struct MailResetLink {
-    /// The account.
+    /// The account whose password is being reset.
     pub found: FoundAccount,
-    /// The mail address.
+    /// Recipient email address.
     pub to: String,
 }
 
@@ -428,7 +428,7 @@ async fn send_or_revoke(
 ) -> Result<(), OpsError> {
     let sent = send_link(cx, to, found, &links, period).await;
     if sent.is_err() {
-        // Nobody has this link.
+        // The link was never delivered, so do not leave it valid.
         cx.call(RevokeInvitation { id: links.id }).await?;
     }
     sent
@@ -443,7 +443,7 @@ async fn send_link(
 ) -> Result<(), OpsError> {
     if links.is_local {
         return Err(OpsError::Refused(text!(
-            "the link would work only on the server's own machine: set the public web address (http.public_url) first"
+            "the link would work only on the server's own machine: set the public URL (http.public_url) first"
         )));
     }
     let link = parse_id(&links.id, "id")?;
@@ -456,19 +456,19 @@ async fn send_link(
         return Err(OpsError::NoInvitation);
     }
     let text = password_text(found.jid.as_str(), &links.page, period);
-    cx.mailer.send(&[to.to_owned()], "Your new password", &text).await?;
+    cx.mailer.send(&[to.to_owned()], "Reset your password", &text).await?;
     Ok(())
 }
 
 fn password_text(account: &str, link: &str, period: &str) -> String {
     format!(
-        "With this link you can set a new password for your chat account {account}:\n\n{link}\n\n\
-         It works once, within {period}. Until then, your old password is valid.\n\
-         If you do not need a new password, ignore this mail.\n"
+        "Use this link to set a new password for your chat account {account}:\n\n{link}\n\n\
+         The link works once and expires in {period}. Your old password stays valid until you use it.\n\
+         If you do not need a new password, you can ignore this email.\n"
     )
 }
 
-/// An invitation for one person, without a token or a parent.
+/// Returns a single-use invitation template. `add` fills in its token and parent.
 fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
     NewInvitation {
         token_hash: [0; 32],
@@ -485,7 +485,7 @@ fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) ->
     }
 }
 
-/// Gives an invitation its token and its parent, and stores it.
+/// Generates a token for an invitation, records its parent and stores it.
 async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
     let parent = cx.parent().await?;
     let expires_at = new.expires_at.min(cx.actor.ends_at().unwrap_or(Timestamp::MAX));
@@ -513,7 +513,7 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
     Ok(cx.invitations.created(stored, &token))
 }
 
-/// The localpart of a new account. No source of accounts may have it, nor a deleted account.
+/// Returns the localpart for a new account, unless an authentication backend has it or a deleted account reserves it.
 async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
     let (jid, local) = account_address(address)?;
     let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
@@ -523,7 +523,7 @@ async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, O
         .await?
     {
         return Err(OpsError::Refused(text!(
-            "the deleted account {name}@{host} keeps this name reserved: release it first",
+            "this name is reserved by the deleted account {name}@{host}: release it first",
             host = jid.domain()
         )));
     }
@@ -533,7 +533,7 @@ async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, O
     }
 }
 
-/// The account that becomes a contact. It must be on the same host.
+/// Looks up the account to add as the invitee's contact, which must be on the same host.
 async fn contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -> Result<AccountId, OpsError> {
     let (jid, local) = account_address(address)?;
     let account = if jid.domain() == domain {
@@ -573,7 +573,7 @@ impl From<storage::Invitation> for Invitation {
 }
 
 impl Invitation {
-    /// Whether the invited person can create an account.
+    /// Returns whether the invitee can create an account.
     #[must_use]
     pub fn can_register(&self) -> bool {
         self.purpose == InvitationFor::Account

@@ -1,4 +1,4 @@
-//! Actions of an invited person on the page of an invitation. The token is the only permission that is needed.
+//! Redeeming invitations from their landing page. The token in the link is the only credential required.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -19,71 +19,70 @@ use transport::PublicUrl;
 
 use crate::{OpsError, accounts::Password, lookup::account_address, sessions::SessionControl};
 
-/// Longest name of a person, in characters.
 const FULL_NAME_CHARS_MAX: usize = 100;
 
-/// The links of invitations, and their use.
+/// Builds invitation links and redeems them.
 #[derive(Clone)]
 pub struct Invitations {
     /// The database.
     pub storage: Storage,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
-    /// Passwords.
+    /// Handles admission, registration and password changes.
     pub authenticator: Authenticator,
-    /// Settings. They may change at any time.
+    /// Current property values, updated at runtime.
     pub settings: Arc<ArcSwap<InvitationSettings>>,
-    /// Beginning of the links.
+    /// Base URL for links.
     pub public_url: Arc<PublicUrl>,
     /// Sends the notice after a password reset.
     pub mailer: transport::mail::Mailer,
 }
 
-/// Settings of the invitations that users make in their chat client.
+/// Properties for the invitations that users create from their chat client.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct InvitationSettings {
-    /// People invited by a user can create an account here. If off, users can invite only people who already have an
-    /// account, here or on another server.
-    #[property("invitations.by_users", "Users can invite new people")]
+    /// Lets anyone invited by a user create an account on this server. If disabled, users can only invite contacts who
+    /// already have an account, here or on another server.
+    #[property("invitations.by_users", "Users can invite new users")]
     #[effects(none)]
     pub users_may_invite: bool,
     /// After this many days, the invitation can no longer be used.
     #[property(
-        "invitations.valid_days", "Invitations by users expire after", range = 1..=super::INVITATION_DAYS_MAX as i64
+        "invitations.valid_days", "Lifetime of user invitations", range = 1..=super::INVITATION_DAYS_MAX as i64
     )]
     #[effects(none)]
     #[default(7)]
     pub user_days: u32,
 }
 
-/// A valid invitation, for the person who opens it.
+/// A valid invitation, as shown to the invitee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenInvitation {
-    /// Everything about it.
+    /// The invitation's details.
     pub info: super::Invitation,
-    /// Address of the page that explains everything.
+    /// URL of the landing page.
     pub page: String,
-    /// Address that opens a chat client; none for a new password.
+    /// XMPP URI that opens a chat client. `None` for a password reset.
     pub uri: Option<String>,
 }
 
 impl Invitations {
-    /// Finds a valid invitation by the token in its link.
+    /// Looks up a valid invitation by the token in its link.
     ///
     /// # Errors
-    /// If there is none, the address has too many pending requests, or the database fails.
+    /// Fails if the token is invalid, if the IP address has too many pending requests, or on a database error.
     #[crate::boxed]
     pub async fn open(&self, token: &str, from: IpAddr) -> Result<OpenInvitation, OpsError> {
-        // The link's purpose is not known yet, and a password link must open from a blocked address.
+        // The link's purpose is not known yet, and password reset links must work even from a locked-out IP address.
         let _arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.found(token).await?;
         Ok(self.with_links(invitation, &token))
     }
 
-    /// The links of a valid invitation again, for an administrator who has its token.
+    /// Rebuilds a valid invitation's links for an administrator who has its token.
     ///
     /// # Errors
-    /// If there is none, or the database fails.
+    /// Fails if the token is invalid, or on a database error.
     #[crate::boxed]
     pub async fn links(&self, token: &str) -> Result<super::CreatedInvitation, OpsError> {
         let (token, invitation) = self.found(token).await?;
@@ -110,12 +109,13 @@ impl Invitations {
         }
     }
 
-    /// Creates an account with an invitation. If that names a name, `name` is ignored. `full_name` is for the vCard, and
-    /// may be empty. Returns the new address, and whether the account waits for approval.
+    /// Registers an account using an invitation. Returns the new JID and whether the account is awaiting approval.
+    ///
+    /// `name` is ignored if the invitation reserves a username. `full_name` goes in the vCard and may be empty.
     ///
     /// # Errors
-    /// If the invitation is not valid, the name is taken, the full name or the password cannot be used, or there are
-    /// too many registrations.
+    /// Fails if the invitation is invalid, the name is taken, the full name or password is unacceptable, or a
+    /// registration limit is reached.
     #[crate::boxed]
     pub async fn register(
         &self,
@@ -134,10 +134,11 @@ impl Invitations {
         let is_unprintable = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
         if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
             return Err(OpsError::Field(text!(
-                "write your name in one line of up to {max} characters",
+                "enter your name as a single line of up to {max} characters",
                 max = FULL_NAME_CHARS_MAX
             )));
         }
+
         let name = invitation.localpart.as_deref().unwrap_or_else(|| name.trim());
         let (jid, _) = account_address(&format!("{name}@{}", invitation.domain))?;
         let applicant = Applicant {
@@ -154,11 +155,12 @@ impl Invitations {
         Ok((jid.to_string(), registered.is_waiting))
     }
 
-    /// Sets a new password with a link that an administrator has made. Returns the address of the account. All its
-    /// links for a new password then end, and so do all its sessions.
+    /// Sets a new password using a reset link, and returns the account's JID.
+    ///
+    /// This invalidates all of the account's reset links and closes its sessions.
     ///
     /// # Errors
-    /// If the link is not valid, the account is not admitted, or the password cannot be used.
+    /// Fails if the link is invalid, the account is denied admission, or the password is unacceptable.
     #[crate::boxed]
     pub async fn set_password(&self, token: &str, password: &Password, from: IpAddr) -> Result<String, OpsError> {
         let arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
@@ -175,6 +177,7 @@ impl Invitations {
             .ok_or(OpsError::NoInvitation)?;
         let subject = Subject::account(&jid, stored.is_locked(self.storage.now()));
         let grant = arrival.admit(subject, account).await?;
+
         let is_administrator = self.storage.administrators().role(account).await?.is_some();
         let name = address.split('@').next().unwrap_or_default();
         self.authenticator
@@ -186,12 +189,13 @@ impl Invitations {
         if !changed.await? {
             return Err(OpsError::NoInvitation);
         }
+
         if let Ok(jid) = address.parse::<Jid>() {
             self.sessions.access_changed(&jid, account).await;
         }
-        tracing::info!(account = address, "a user set a new password with a link");
+        tracing::info!(account = address, "password changed with a reset link");
         if let Err(error) = self.send_reset_notice(account, &address).await {
-            tracing::warn!(account = address, %error, "could not send a password reset notice");
+            tracing::warn!(account = address, %error, "failed to send password reset notice");
         }
         Ok(address)
     }
@@ -216,12 +220,12 @@ impl Invitations {
         Ok((token, found.ok_or(OpsError::NoInvitation)?))
     }
 
-    /// Makes the new account known to the router, and gives it its name and its first contact.
+    /// Makes a new account visible to the router, then sets its full name and adds its first contact.
     async fn welcome(&self, id: AccountId, jid: &Jid, full_name: &str, invitation: &Invitation) {
         self.sessions.forget(jid);
-        // The name comes first, because the inviter's client asks for it as soon as it has the contact.
+        // Set the name first, because the inviter's client fetches it as soon as the contact appears.
         if !full_name.is_empty() {
-            // The invitation may have brought a card, with an email address.
+            // Preserve any vCard fields that came with the invitation, such as an email address.
             let invited = self.storage.vcards().get(id).await.ok().flatten();
             let invited = invited.and_then(|card| tree::parse(&card, "").ok());
             let kept = invited
@@ -233,7 +237,7 @@ impl Invitations {
                 .child(name)
                 .children_from(kept.cloned());
             if let Err(error) = self.sessions.change(jid, id, card).await {
-                tracing::warn!(account = %jid, %error, "could not store the name of a new account");
+                tracing::warn!(account = %jid, %error, "failed to store new account's full name");
             }
         }
         if let Some((inviter, address)) = &invitation.account
@@ -246,7 +250,7 @@ impl Invitations {
 
 fn refusal(error: RegistrationError) -> OpsError {
     match error {
-        // The answer does not say which name it resembles.
+        // Do not reveal which existing name is similar.
         RegistrationError::Taken | RegistrationError::LooksLike => OpsError::NameTaken,
         RegistrationError::NotInvited => OpsError::NoInvitation,
         RegistrationError::TooMany(_) | RegistrationError::NoSource | RegistrationError::Refused(_) => {
@@ -257,7 +261,7 @@ fn refusal(error: RegistrationError) -> OpsError {
     }
 }
 
-/// Address that opens an invitation in a chat client; `None` for a new password.
+/// Returns the XMPP URI that opens an invitation in a chat client, or `None` for a password reset.
 fn client_uri(invitation: &Invitation, token: &InvitationToken) -> Option<String> {
     let contact = invitation.account.as_ref().and_then(|(_, jid)| jid.parse::<Jid>().ok());
     match (invitation.purpose, contact) {

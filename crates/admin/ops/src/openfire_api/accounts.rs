@@ -1,18 +1,18 @@
-//! Details of accounts that only programs for Openfire read or change in this form.
+//! Account operations used only by the Openfire-compatible API.
 
 use protocol::{Element, ns};
 use storage::{SourceLink, ValueOwner};
 
 use crate::{accounts::VcardFields, lookup::logged_address, operation::prelude::*, rooms::checked};
 
-/// Set the full name and the mail address of an account. `None` keeps one.
+/// Set an account's full name and email address. A `None` field is left unchanged.
 #[derive(Debug)]
 pub struct SetNames {
     /// Bare JID of the account.
     pub jid: String,
-    /// For the vCard, and for shared groups in rosters.
+    /// Full name, used in the vCard and in shared roster groups.
     pub name: Option<String>,
-    /// For the vCard.
+    /// Email address, used in the vCard.
     pub email: Option<String>,
 }
 
@@ -36,8 +36,11 @@ impl Operation for SetNames {
             ..old
         };
         found.change_vcard(&cx, change).await?;
+
         let link = &found.account.link;
-        if let Some(name) = name.filter(|_| link.source.is_none()) {
+        if let Some(name) = name
+            && link.source.is_none()
+        {
             let named = SourceLink {
                 display_name: name.to_owned(),
                 ..link.clone()
@@ -52,7 +55,7 @@ impl Operation for SetNames {
     }
 }
 
-/// Read the vCard of an account as XML.
+/// Read an account's vCard as XML.
 #[derive(Debug)]
 pub struct ReadVcard {
     /// Bare JID of the account.
@@ -72,18 +75,18 @@ impl Operation for ReadVcard {
     }
 }
 
-/// Add or change a contact with its subscription. The roster of the contact does not change.
+/// Add or update a roster item, including its subscription state. The contact's own roster is not changed.
 #[derive(Debug)]
 pub struct PutContact {
     /// Bare JID of the account.
     pub jid: String,
-    /// Address of the contact.
+    /// JID of the contact.
     pub contact: String,
-    /// Its name in the roster.
+    /// Display name in the roster.
     pub name: String,
-    /// Its groups.
+    /// Roster groups.
     pub groups: Vec<String>,
-    /// `none`, `to`, `from` or `both`; `None` keeps it.
+    /// `none`, `to`, `from` or `both`. `None` keeps the current state.
     pub subscription: Option<&'static str>,
 }
 
@@ -116,7 +119,7 @@ impl Operation for PutContact {
     }
 }
 
-/// List the values that programs keep: those of an account, or those of a host.
+/// List the key-value pairs that API clients have stored on an account or a host.
 #[derive(Debug)]
 pub struct ListValues {
     /// Bare JID of the account, or the domain of the host.
@@ -138,7 +141,7 @@ impl Operation for ListValues {
     }
 }
 
-/// List the values of all accounts of a host: localpart, name and value.
+/// List the key-value pairs stored on all of a host's accounts, as `[localpart, key, value]`.
 #[derive(Debug)]
 pub struct ListValuesOfAccounts {
     /// Domain of the host.
@@ -160,12 +163,12 @@ impl Operation for ListValuesOfAccounts {
     }
 }
 
-/// Set or delete values of an account or a host.
+/// Set or delete key-value pairs on an account or a host.
 #[derive(Debug)]
 pub struct SetValues {
     /// Bare JID of the account, or the domain of the host.
     pub owner: String,
-    /// Names with their values. `None` deletes one.
+    /// Keys and their new values. `None` deletes the key.
     pub changes: Vec<(String, Option<String>)>,
 }
 

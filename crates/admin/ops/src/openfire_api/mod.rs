@@ -1,10 +1,6 @@
-//! What the REST paths of Openfire need besides the usual operations. The crate `api` has the paths.
+//! Properties and extra operations for the Openfire-compatible REST API.
 //!
-//! | topic | file |
-//! |---|---|
-//! | settings; the crate `logins` authenticates callers | here |
-//! | names, vCards and contacts; values that programs keep | `accounts` |
-//! | subjects, history and invitations | `rooms` |
+//! The routes are in the `api` crate, and the `logins` crate authenticates callers.
 
 mod accounts;
 mod rooms;
@@ -22,33 +18,33 @@ pub use accounts::*;
 pub use protocol::Element;
 pub use rooms::*;
 
-/// Name of the caller in the audit log. No API token can have it.
+/// Actor name in the audit log. It is not a valid token name, so it cannot collide with one.
 pub const CALLER: &str = "Openfire API";
 
-/// Name of the property with the secret key.
+/// Name of the property that holds the secret key.
 pub(crate) const SECRET_PROPERTY: &str = "openfire_api.secret";
 
-/// Settings of the REST paths of Openfire.
+/// Properties for the Openfire-compatible REST API.
 #[derive(Debug, Clone, Properties)]
 #[effects(LastingAccess, FullControl)]
 pub struct OpenfireApiSettings {
-    /// Programs written for Openfire's REST API plugin can use /plugins/restapi/v1 at the console's address.
+    /// Serves /plugins/restapi/v1 on the console's listener, for clients written for Openfire's REST API plugin.
     #[property("openfire_api.enabled", "Enable the Openfire REST API")]
     pub is_enabled: bool,
-    /// With the secret key (secret), a program administers one host. With the name and password of an administrator
-    /// (basic), it has that administrator's role. The administrator must not have a second factor.
-    #[property("openfire_api.authentication", "Programs for Openfire log in with")]
+    /// With the secret key (secret), a client administers one host. With an administrator's name and password (basic),
+    /// it gets that administrator's role. The administrator must not have two-factor authentication enabled.
+    #[property("openfire_api.authentication", "Openfire REST API clients authenticate with")]
     #[default(Authentication::Secret)]
     pub authentication: Authentication,
-    /// Programs send this key as the entire Authorization header. It has the rights of an API token for one host.
-    /// Programs can send an API token instead.
+    /// Clients send this key as the entire Authorization header. It has the same permissions as an API token for one
+    /// host. Clients can send an API token instead.
     #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = LINE)]
     pub secret: String,
     /// Openfire has only one domain, so its API paths do not include a host. Empty: the first host.
     #[property("openfire_api.host", "Host for the Openfire REST API", text = LINE)]
     pub host: String,
-    /// Empty: all networks that may use the console.
-    #[property("openfire_api.allowed", "Networks that may use the Openfire REST API", list = Network::CHECK)]
+    /// Empty: all networks allowed to access the console.
+    #[property("openfire_api.allowed", "Networks allowed to access the Openfire REST API", list = Network::CHECK)]
     pub allowed: Vec<Network>,
 }
 
@@ -57,7 +53,7 @@ const LINE: Check = Check {
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 
-/// The way in which programs prove who they are.
+/// Authentication method for Openfire API clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authentication {
     /// The secret key.
@@ -69,24 +65,24 @@ pub enum Authentication {
 impl Choice for Authentication {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Secret, "secret", StaticText("the secret key")),
-        (Self::Basic, "basic", StaticText("the password of an administrator")),
+        (Self::Basic, "basic", StaticText("an administrator's password")),
     ];
 }
 
-/// Reason why a request is not handled.
+/// The reason an Openfire API request was rejected.
 #[derive(Debug)]
 pub enum Refusal {
-    /// The paths are off, or not for this network.
+    /// The API is disabled, or not available to the client's network.
     Off,
     /// The secret or the password is wrong or missing.
     Unauthorized,
     /// A browser sent Basic credentials, possibly on behalf of another site.
     Browser,
-    /// The address has tried too often.
+    /// Too many attempts from this IP address.
     Blocked,
-    /// The client was not admitted.
+    /// The client failed an admission check.
     Denied(Denial),
-    /// The database has failed.
+    /// A database error.
     Failed(OpsError),
 }
 
@@ -99,25 +95,26 @@ impl From<Denial> for Refusal {
     }
 }
 
-/// The proof that a request has.
+/// The credential presented with a request.
 pub enum Proof<'a> {
-    /// The value of the header `Authorization`.
+    /// The value of the `Authorization` header.
     Header(&'a str),
-    /// The secret key in the query of `/userservice`. It counts whatever the setting says, as in Openfire.
+    /// The secret key in the `/userservice` query string. As in Openfire, it is accepted regardless of the configured
+    /// method.
     Secret(&'a str),
 }
 
 impl Services {
-    /// Checks that the paths are on for this address. Returns their settings, with the domain of their host.
+    /// Returns the Openfire API's settings, with `host` resolved to a domain.
     ///
     /// # Errors
-    /// If they are not.
+    /// Fails if the API is disabled or not available to this IP address.
     #[crate::boxed]
     pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Refusal> {
         if !self.authenticator.is_network_allowed(EntryPoint::OpenfireToken, from) {
             return Err(Refusal::Off);
         }
-        // Reading the settings queries the database, so it counts against the address too.
+        // Reading the settings queries the database, so count it against the IP address's request limit.
         let _arrival = self.authenticator.arrive(EntryPoint::OpenfireToken, from)?;
         let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
         if !settings.is_enabled {
@@ -137,7 +134,9 @@ impl Services {
 }
 
 impl Call<'_> {
-    /// Applies the rules for new passwords. Programs for Openfire know none, so for them only those for administrators apply.
+    /// Enforces the password policy.
+    ///
+    /// Openfire API clients do not expect a policy, so for them it applies only to administrators' passwords.
     pub(crate) fn check_new_password(
         self,
         name: &str,
@@ -153,7 +152,7 @@ impl Call<'_> {
     }
 }
 
-/// The normalised localpart for a user name, which may have characters that need the escapes of XEP-0106.
+/// Converts a username to a normalized localpart, applying XEP-0106 escaping where needed.
 #[must_use]
 pub fn localpart(name: &str) -> String {
     escaping::localpart(name).unwrap_or_else(|| escaping::escape(name))

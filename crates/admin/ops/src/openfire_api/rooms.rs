@@ -1,4 +1,4 @@
-//! Details of rooms that only programs for Openfire read or change in this form.
+//! Room operations used only by the Openfire-compatible API.
 
 use protocol::{Element, Jid, MessageType, Stanza, ns, stream::tree, xep::data_forms::Form};
 use storage::{ArchiveFilter, PageEnd};
@@ -9,27 +9,27 @@ use crate::{
     rooms::{checked, find_room, locate_room, room_change},
 };
 
-/// Messages in the history of a room: Openfire's default.
+/// Number of history messages returned, matching Openfire's default.
 const HISTORY_MAX: u32 = 25;
 
-/// Read the whole configuration of a room and its subject from the database. The room need not run for that.
+/// Read a room's full configuration and subject from the database. The room does not need to be loaded.
 #[derive(Debug)]
 pub struct ReadRoom {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
 }
 
 /// The stored state of a room.
 pub struct RoomDetails {
     form: Option<Form>,
-    /// The subject.
+    /// The room's subject, or empty if it has none.
     pub subject: String,
-    /// Time of its creation.
+    /// When the room was created.
     pub created_at: Timestamp,
 }
 
 impl RoomDetails {
-    /// The values of a field of the configuration (XEP-0045 §16.5.3), the password included.
+    /// Returns the values of a configuration field (XEP-0045 §16.5.3). The password is not redacted.
     #[must_use]
     pub fn values(&self, field: &str) -> &[String] {
         self.form.as_ref().map_or(&[], |form| form.values(field))
@@ -38,7 +38,7 @@ impl RoomDetails {
 
 impl Operation for ReadRoom {
     const NAME: &str = "room.read";
-    // Whoever has this role could change the password, too.
+    // The result includes the password, so require a role that could change it anyway.
     const NEEDS: Needs = Needs::Change;
     const EFFECTS: &[Effect] = &[];
     type Output = RoomDetails;
@@ -70,9 +70,9 @@ impl Operation for ReadRoom {
 /// Change the subject of a room.
 #[derive(Debug)]
 pub struct SetSubject {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
-    /// The subject.
+    /// The new subject.
     pub subject: String,
 }
 
@@ -92,23 +92,23 @@ impl Operation for SetSubject {
     }
 }
 
-/// Read the last messages of a room, the oldest first. The audit log records that.
+/// Read a room's most recent messages, oldest first. This is recorded in the audit log.
 #[derive(Debug)]
 pub struct ReadHistory {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
 }
 
-/// A message in the history of a room.
+/// A message in a room's history.
 #[derive(Debug)]
 pub struct HistoryMessage {
-    /// Time at which the room got it.
+    /// When the room received the message.
     pub at: Timestamp,
-    /// Address of the sender in the room.
+    /// The sender's occupant JID.
     pub occupant: String,
-    /// Real address of the sender.
+    /// The sender's real JID.
     pub sender: String,
-    /// Its text.
+    /// Message body.
     pub body: String,
 }
 
@@ -145,16 +145,16 @@ impl Operation for ReadHistory {
     }
 }
 
-/// Send somebody an invitation in the name of a room (XEP-0045 §7.8.2).
+/// Send a mediated invitation from a room (XEP-0045 §7.8.2).
 #[derive(Debug)]
 pub struct InviteToRoom {
-    /// Address of the room.
+    /// Room JID.
     pub room: String,
-    /// Address of the invited person.
+    /// JID of the invitee.
     pub to: String,
-    /// The reason; may be empty.
+    /// Reason to include in the invitation. May be empty.
     pub reason: String,
-    /// The password of the room; may be empty.
+    /// Room password to include in the invitation. May be empty.
     pub password: String,
 }
 

@@ -1,4 +1,4 @@
-//! The command of an operation, and what it prints. The crate `cli` runs it.
+//! The CLI side of an operation, and helpers for formatting its output. The `cli` crate runs the commands.
 
 use clap::Args;
 use jiff::Timestamp;
@@ -9,38 +9,40 @@ use super::Operation;
 /// Widest table column, in characters. A longer cell overflows in its own row instead of widening the others.
 const COLUMN_WIDTH_MAX: usize = 64;
 
-/// An operation that is also a command. The fields of the request are its arguments and flags. Of a list, the command
-/// reads all pages.
+/// An operation exposed as a CLI command.
+///
+/// The request's fields become arguments and flags. For a paginated list, the CLI fetches every page.
 pub trait Command: Operation + Args {
-    /// The words after `hearth`, separated by dots: `room.release`.
+    /// The subcommand path after `hearth`, joined with dots, such as `room.release`.
     const COMMAND: &str = Self::NAME;
-    /// Whether the command fails while no server runs. Otherwise it then works on the database.
+    /// Whether the command requires a running server. If not, it falls back to accessing the database directly.
     const NEEDS_SERVER: bool = false;
 
-    /// The error in the arguments, if there is one that clap cannot find. The exit status is then 2.
+    /// Returns a usage error that clap cannot detect, if any. The CLI then exits with status 2.
     fn wrong_arguments(&self) -> Option<&str> {
         None
     }
 
-    /// Describes the result for people.
+    /// Formats the result as human-readable output.
     fn print(&self, output: &Self::Output) -> Printout;
 }
 
-/// What a command prints. A string becomes one with `into()`.
+/// A command's output. Plain strings convert with `into()`.
 #[derive(Debug, Default)]
 pub struct Printout {
     /// The text for standard output.
     pub text: String,
-    /// The output with `--json`. `None`: the whole result.
+    /// The output for `--json`. If `None`, the whole result is serialized.
     pub json: Option<String>,
-    /// A remark for standard error.
+    /// A note for standard error.
     pub note: Option<String>,
-    /// The reason why the command has failed, although there is a result.
+    /// An error that makes the command fail even though it produced a result.
     pub failure: Option<String>,
 }
 
 impl Printout {
-    /// A table with these headings. Each cell becomes one line. With `--json`, the command prints the entries.
+    /// Builds a table with one row per entry, flattening each cell to a single line. `--json` prints the entries
+    /// instead.
     pub fn table<T: Serialize, const N: usize>(
         entries: &[T],
         headings: [&str; N],
@@ -50,14 +52,14 @@ impl Printout {
         Self::from(table(&headings, &rows)).with_json(&entries)
     }
 
-    /// Names with their values, one on each line.
+    /// Builds a list of aligned `name: value` lines.
     #[must_use]
     pub fn details(lines: &[(&str, String)]) -> Self {
         let line = |(name, value): &(&str, String)| format!("{:18} {}", format!("{name}:"), one_line(value));
         lines.iter().map(line).collect()
     }
 
-    /// Replaces the output with `--json`.
+    /// Overrides the `--json` output.
     #[must_use]
     pub fn with_json(self, value: &impl Serialize) -> Self {
         let json = serde_json::to_string_pretty(value).expect("printed values have string keys only");
@@ -67,7 +69,7 @@ impl Printout {
         }
     }
 
-    /// Adds a remark for standard error, if there is one.
+    /// Sets an optional note for standard error.
     #[must_use]
     pub fn with_note(self, note: Option<impl Into<String>>) -> Self {
         Self {
@@ -76,7 +78,7 @@ impl Printout {
         }
     }
 
-    /// Lets the command fail after it has printed the result, if there is a reason.
+    /// Makes the command fail after printing its result, if `failure` is `Some`.
     #[must_use]
     pub fn with_failure(self, failure: Option<impl Into<String>>) -> Self {
         Self {
@@ -101,7 +103,7 @@ impl From<&str> for Printout {
     }
 }
 
-/// Each string is one line.
+/// Joins the strings with newlines.
 impl FromIterator<String> for Printout {
     fn from_iter<I: IntoIterator<Item = String>>(lines: I) -> Self {
         lines.into_iter().collect::<Vec<_>>().join("\n").into()
@@ -124,46 +126,46 @@ fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Replaces line breaks and other control characters by spaces. In a text of a user, they could imitate other lines.
+/// Replaces line breaks and other control characters with spaces, so that user input cannot forge extra lines.
 #[must_use]
 pub fn one_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// A cell of a table, with a dash for `None`.
+/// Formats an optional value for a table cell, using a dash for `None`.
 #[must_use]
 pub fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// A cell of a table: `yes` or `no`.
+/// Formats a boolean for a table cell.
 #[must_use]
 pub fn yes_or_no(is_so: bool) -> String {
     if is_so { "yes" } else { "no" }.to_owned()
 }
 
-/// A time for people: UTC, to the second.
+/// Formats a timestamp for display, in UTC with one-second precision.
 #[must_use]
 pub fn time_text(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
-/// Parses a time, or a date, which means its beginning in UTC.
+/// Parses an RFC 3339 timestamp, or a date, which is taken as midnight UTC.
 ///
 /// # Errors
-/// If the text is neither.
+/// Fails if `text` is in neither format.
 pub fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
     let time: Result<Timestamp, _> = text.parse().or_else(|_| format!("{text}T00:00:00Z").parse());
-    time.map_err(|_| "write a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+    time.map_err(|_| "expected a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
 }
 
-/// A line of a CSV file (RFC 4180).
+/// Formats one CSV record (RFC 4180), including the line ending.
 #[must_use]
 pub fn csv_line(fields: &[&str]) -> String {
     fields.iter().map(|field| quoted(field)).collect::<Vec<_>>().join(",") + "\r\n"
 }
 
-/// Quotes a field. An apostrophe before special characters keeps spreadsheets from running it as a formula.
+/// Quotes a CSV field. Prefixes an apostrophe if a spreadsheet might otherwise evaluate the field as a formula.
 fn quoted(field: &str) -> String {
     let looks_like_formula = field
         .trim_start()

@@ -1,4 +1,4 @@
-//! IDs and times in requests and results.
+//! Parsing and serialization of the IDs and timestamps in requests and responses.
 
 use i18n::text;
 use jiff::Timestamp;
@@ -6,15 +6,15 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use crate::OpsError;
 
-/// Parses the ID in a field of a request. IDs are strings, because many languages cannot hold such large numbers.
+/// Parses an ID field. IDs are sent as strings because they exceed the integer range of many languages.
 pub fn parse_id(id: &str, field: &'static str) -> Result<i64, OpsError> {
-    let why = || text!("This ID is not valid. Use an ID from the list.");
+    let why = || text!("Invalid ID. Use an ID from the list.");
     id.parse().map_err(|_| OpsError::Malformed { field, why: why() })
 }
 
 pub use storage::time;
 
-/// A time of the system, or the nearest one that exists.
+/// Converts a `SystemTime`, clamping it to the representable range.
 #[must_use]
 pub fn timestamp(time: std::time::SystemTime) -> Timestamp {
     time.try_into().unwrap_or(if time < std::time::UNIX_EPOCH {
@@ -24,16 +24,16 @@ pub fn timestamp(time: std::time::SystemTime) -> Timestamp {
     })
 }
 
-/// Reads the time in a field of a request. The error shows the format.
+/// Deserializes an optional timestamp, with an error message that shows the expected format.
 pub(crate) fn read_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
     let parse = |text: String| {
-        let wrong = |_| D::Error::custom(format!("{text:?} is not a time: write 2027-01-31T12:00:00Z"));
+        let wrong = |_| D::Error::custom(format!("{text:?} is not a valid time: use the format 2027-01-31T12:00:00Z"));
         text.parse().map_err(wrong)
     };
     Option::deserialize(deserializer)?.map(parse).transpose()
 }
 
-/// Checks that the time in a field of a request is after `now`.
+/// Checks that an optional timestamp field is after `now`.
 pub(crate) fn in_future(time: Option<Timestamp>, now: Timestamp, field: &'static str) -> Result<(), OpsError> {
     if time.is_some_and(|time| time <= now) {
         return Err(OpsError::invalid(
@@ -44,8 +44,9 @@ pub(crate) fn in_future(time: Option<Timestamp>, now: Timestamp, field: &'static
     Ok(())
 }
 
-/// For times in types that are also sent between nodes: `#[serde(with = "micros")]`. In JSON, a time is a text (RFC
-/// 3339). Between nodes, it is the number of microseconds since 1970.
+/// Serde adapter for timestamps in types that are also sent between nodes: `#[serde(with = "micros")]`.
+///
+/// Encodes an RFC 3339 string in JSON, and Unix time in microseconds between nodes.
 pub(crate) mod micros {
     use jiff::Timestamp;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -64,7 +65,7 @@ pub(crate) mod micros {
         }
     }
 
-    /// The same for a time that may be missing.
+    /// Serde adapter for `Option<Timestamp>`, with the same encoding.
     pub(crate) mod optional {
         use super::{Deserialize, Deserializer, Serialize, Serializer, Timestamp};
 

@@ -1,11 +1,11 @@
-//! What an operation is, and the one function that runs it.
+//! The [`Operation`] trait, and [`Services::call`], which authorizes, audits and runs every operation.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | [`Operation`], and [`Services::call`] | here |
-//! | method and path in the REST API | `route` |
-//! | the command of an operation, and what it prints | `command` |
-//! | pages of lists; IDs and times in requests | `page`, `fields` |
+//! Invariant: an operation never runs without authorization. `run` requires a `Call`, which only this module can
+//! construct.
+//!
+//! - `route`: the mapping to the REST API
+//! - `command`: the mapping to the CLI, and output formatting
+//! - `page`, `fields`: pagination, and parsing of IDs and timestamps
 
 mod command;
 mod fields;
@@ -26,7 +26,7 @@ pub use route::{Body, Method, Route, Success};
 
 use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry, cluster::NodeNames};
 
-/// The names that a file with operations needs.
+/// Common imports for modules that define operations.
 pub mod prelude {
     pub use std::sync::Arc;
 
@@ -47,54 +47,55 @@ pub mod prelude {
     pub use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 }
 
-/// Something that an administrator can do. The type is the request.
+/// An administrative action. The implementing type holds the request parameters.
 ///
-/// The comments of the type and of its fields are the texts in the OpenAPI description and in the help of the command.
-/// So the first one is an imperative: "Destroy a room."
-// Not `#[async_trait]`: with its bounds on lifetimes, the compiler proves for each operation again that all services are
-// `Sync`. That takes minutes.
+/// Doc comments on the type and its fields become the OpenAPI description and the CLI help, so write the summary in the
+/// imperative: "Destroy a room."
+// Avoid `#[async_trait]` here: its lifetime bounds make the compiler re-prove that every service is `Sync` for each
+// operation, which takes minutes.
 pub trait Operation: Sized + Send + Sync + 'static {
     /// Name in the audit log, such as `room.destroy`.
     const NAME: &str;
-    /// Method and path in the REST API. By default, only the console and chat commands have the operation.
+    /// Method and path in the REST API. Without one, the operation is only available to the console and ad-hoc
+    /// commands.
     const ROUTE: Route = Route::NONE;
-    /// The role that the actor needs. `run` checks what depends on the request, such as the host.
+    /// Required role. Request-specific checks, such as access to a host, belong in `run`.
     const NEEDS: Needs;
-    /// Every effect that a request can have. Operations that this one calls are authorised separately.
+    /// Every effect that a request can have. Nested operations are authorized separately.
     const EFFECTS: &[Effect];
-    /// The result.
+    /// The value returned on success.
     type Output: Send;
 
-    /// The entry in the audit log, which is written before `run`. By default, every route but `GET` gets an empty one.
+    /// Builds the audit entry that is written before `run`. Defaults to an empty entry for all routes except `GET`.
     ///
-    /// The role is not checked yet. So this must change nothing.
+    /// This is called even for unauthorized requests, so it must have no side effects.
     fn audit(&self, _cx: Call<'_>) -> impl Future<Output = Option<Entry>> + Send {
         std::future::ready(Self::ROUTE.is_change().then(Entry::default))
     }
 
-    /// Whether this request has `effect`, which is one of [`Self::EFFECTS`]. By default, it has all of them.
+    /// Returns whether this particular request has `effect`, one of [`Self::EFFECTS`]. Defaults to `true`.
     ///
-    /// Only asked if the actor has the role but may not cause the effect. It must change nothing.
+    /// Only called if the actor has the required role but may not cause the effect. Must have no side effects.
     ///
     /// # Errors
-    /// If a lookup fails. The request is then refused.
+    /// Fails if a lookup fails, in which case the request is rejected.
     fn has_effect(&self, _cx: Call<'_>, _effect: Effect) -> impl Future<Output = Result<bool, OpsError>> + Send {
         std::future::ready(Ok(true))
     }
 
-    /// Does the work. Only [`Services::call`] can call it, because nobody else has a [`Call`].
+    /// Performs the operation. Invoke it through [`Services::call`], which is the only way to obtain a [`Call`].
     ///
     /// # Errors
-    /// If the request is refused, or the database fails.
+    /// Fails if the request is rejected, or on a database error.
     fn run(self, cx: Call<'_>) -> impl Future<Output = Result<Self::Output, OpsError>> + Send;
 
-    /// The outcome in the audit log.
+    /// Describes a successful result for the audit log.
     fn outcome(_output: &Self::Output) -> String {
         "done".to_owned()
     }
 }
 
-/// An operation whose request and result are JSON, as the REST API needs it.
+/// An operation whose request and output are JSON-serializable, as the REST API requires.
 pub trait JsonOperation:
     Operation<Output: Serialize + DeserializeOwned + ToSchema> + Serialize + DeserializeOwned + ToSchema
 {
@@ -105,41 +106,41 @@ impl<O> JsonOperation for O where
 {
 }
 
-/// A result that is too long for the memory. Without its end, it is not complete.
+/// A streamed result that is too large to buffer. It is complete only if the stream runs to its end.
 pub type Download = BoxStream<'static, Result<Vec<u8>, OpsError>>;
 
-/// A reader of the table of operations: the REST API, or the command line. [`declare`](crate::declare) shows it this
-/// crate's operations that have a route.
+/// A registry of operations, implemented by the REST API and the CLI. [`declare`](crate::declare) adds this crate's
+/// routed operations to it.
 pub trait Table {
-    /// An operation without a command of its own.
+    /// Registers an operation that has no generated CLI command.
     fn add<O: JsonOperation>(&mut self);
 
-    /// An operation with a command.
+    /// Registers an operation along with its CLI command.
     fn add_with_command<O: JsonOperation + Command>(&mut self) {
         self.add::<O>();
     }
 
-    /// An operation whose result is a file of this media type.
+    /// Registers an operation that streams a file of the given media type.
     fn add_download<O>(&mut self, media_type: &'static str)
     where
         O: Operation<Output = Download> + DeserializeOwned + ToSchema;
 }
 
-/// The context of a running operation: who asks, and all [`Services`].
+/// The context of a running operation: the actor, plus access to all [`Services`].
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
     services: &'a Services,
-    /// The person or program that has sent the request.
+    /// The user or API client that made the request.
     pub actor: &'a Actor,
-    /// Whether another operation made the request, and was itself authorised.
+    /// Whether the request came from another, already authorized operation.
     pub(crate) is_nested: bool,
 }
 
 impl Services {
-    /// Runs an operation: writes its entry in the audit log, checks role and effects, and does the work.
+    /// Checks the actor's role and the request's effects, writes the audit entry, and runs the operation.
     ///
     /// # Errors
-    /// If the actor lacks permission, the operation refuses the request, or the database fails.
+    /// Fails if the actor lacks permission, if the operation rejects the request, or on a database error.
     pub fn call<'a, O: Operation>(
         &'a self,
         actor: &'a Actor,
@@ -155,7 +156,7 @@ impl Services {
 }
 
 impl<'a> Call<'a> {
-    /// Runs another operation for the same actor, with its own authorisation and its own entry in the audit log.
+    /// Runs a nested operation as the same actor. It is authorized and audited separately.
     pub fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
         let nested = Self {
             is_nested: true,
@@ -181,7 +182,7 @@ impl<'a> Call<'a> {
             }
 
             let mut entry = request.audit(self).await;
-            // An operation may leave its entry to another one that it calls. A refusal comes before that.
+            // An operation may delegate auditing to a nested one, which a denied request never reaches.
             if allowed.is_err() && O::ROUTE.is_change() {
                 entry.get_or_insert_default();
             }

@@ -1,4 +1,4 @@
-//! Pages of lists.
+//! Cursor-based pagination.
 
 use i18n::text;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,15 @@ use utoipa::ToSchema;
 
 use crate::OpsError;
 
-/// Maximum number of entries on a page. One more is read, to know whether another page follows.
+/// Maximum page size. Queries fetch one extra row to detect whether another page follows.
 pub const PAGE_MAX: u32 = 499;
-/// Default number of entries on a page.
+/// Default page size.
 const PAGE_DEFAULT: u32 = 50;
 
-/// The part of a request that chooses a page of a list.
+/// Pagination parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Page {
-    /// Start of the page: the `next` value of the previous page.
+    /// Pagination cursor: the `next` value from the previous page.
     #[serde(default)]
     pub after: String,
     /// Maximum number of entries, 1 to 499. Default: 50.
@@ -22,13 +22,13 @@ pub struct Page {
 }
 
 impl Page {
-    /// The first page, with at most this number of entries.
+    /// Requests the first page, with at most `limit` entries.
     #[must_use]
     pub fn first(limit: u32) -> Self {
         Self::after("", limit)
     }
 
-    /// The page that begins at the `next` value of the previous one.
+    /// Requests the page that starts at the cursor `next`.
     #[must_use]
     pub fn after(next: &str, limit: u32) -> Self {
         Self {
@@ -37,12 +37,12 @@ impl Page {
         }
     }
 
-    /// The number of entries.
+    /// Returns the validated page size.
     pub fn size(&self) -> Result<u32, OpsError> {
         Self::size_of(self.limit)
     }
 
-    /// The number of entries for this `limit` of a request.
+    /// Validates a requested page size, applying the default if there is none.
     pub(crate) fn size_of(limit: Option<u32>) -> Result<u32, OpsError> {
         match limit.unwrap_or(PAGE_DEFAULT) {
             limit @ 1..=PAGE_MAX => Ok(limit),
@@ -53,7 +53,7 @@ impl Page {
         }
     }
 
-    /// The start of the page, for lists whose `next` value is a number. `None` on the first page.
+    /// Parses a numeric cursor. Returns `None` for the first page.
     pub(crate) fn number<T: std::str::FromStr>(&self) -> Result<Option<T>, OpsError> {
         let after = Some(&self.after).filter(|after| !after.is_empty());
         after
@@ -62,12 +62,13 @@ impl Page {
     }
 }
 
-/// Cuts a list to one page. It was read with one entry more, which shows whether another page follows. Returns the last
-/// entry of this page if there is one: the next page begins after it.
+/// Truncates `entries`, which should be fetched with one extra row, to the page size.
+///
+/// If another page follows, returns this page's last entry, from which the caller builds the next cursor.
 pub fn cut_page<T>(entries: &mut Vec<T>, size: u32) -> Option<&T> {
     let has_more = entries.len() > size as usize;
     entries.truncate(size as usize);
-    entries.last().filter(|_| has_more)
+    if has_more { entries.last() } else { None }
 }
 
 #[cfg(test)]

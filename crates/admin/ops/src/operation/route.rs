@@ -1,26 +1,26 @@
-//! The place of an operation in the REST API.
+//! The mapping from an operation to its REST endpoint.
 
 use base::aliases::NameKind;
 
-/// Method and path of an operation, and the form of its request and response.
+/// An operation's HTTP method and path, and the shape of its request and response.
 ///
-/// A name in braces is a field of the request: `/rooms/{room}`. The other fields are in the query, or in the
-/// [body](Route::body) if there is one.
+/// A `{name}` segment binds a request field, as in `/rooms/{room}`. The remaining fields go in the query string, or in
+/// the [body](Route::body) if there is one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
-    /// The method.
+    /// The HTTP method.
     pub method: Method,
-    /// The path below `/api/v1`. Empty: the REST API does not have the operation.
+    /// The path relative to `/api/v1`. Empty if the operation is not exposed over REST.
     pub path: &'static str,
-    /// The JSON body.
+    /// The JSON request body, if any.
     pub body: Option<Body>,
-    /// Fields that are in the query although there is a body.
+    /// Fields that stay in the query string even though there is a body.
     pub query: &'static [&'static str],
-    /// A header that may be sent in place of a field: its name, and that of the field.
+    /// A `(header, field)` pair: the header may be sent instead of the field.
     pub header: Option<(&'static str, &'static str)>,
     /// The status of a successful response.
     pub success: Success,
-    /// Whether only users of the server's machine may send the request.
+    /// Whether the route is restricted to local users on the server's machine.
     pub is_local: bool,
     /// The field that accepts deprecated names, as declared with [`Route::aliases`].
     pub aliased_field: Option<(NameKind, &'static str)>,
@@ -29,22 +29,22 @@ pub struct Route {
 /// An HTTP method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// Reads.
+    /// Reads a resource.
     Get,
-    /// Creates or starts something.
+    /// Creates a resource or starts an action.
     Post,
-    /// Sets something.
+    /// Creates or replaces a resource.
     Put,
-    /// Deletes something.
+    /// Deletes a resource.
     Delete,
 }
 
 /// The JSON body of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Body {
-    /// Name of its schema in the OpenAPI description.
+    /// Schema name in the OpenAPI description.
     pub schema: &'static str,
-    /// Whether it may be left out.
+    /// Whether the body may be omitted.
     pub is_optional: bool,
 }
 
@@ -53,37 +53,37 @@ pub struct Body {
 pub enum Success {
     /// 200, or 204 if the result is `()`.
     Done,
-    /// 201, with this path as `Location`. A name in braces is a field of the result.
+    /// 201, with this path as `Location`. Each `{name}` segment is filled in from the result.
     Created(&'static str),
-    /// 202: the work continues.
+    /// 202: processing continues in the background.
     Accepted,
-    /// 202 if this field of the result is set, and 200 if not.
+    /// 202 if this result field is set, otherwise 200.
     AcceptedIf(&'static str),
 }
 
 impl Route {
-    /// No route: the REST API does not have the operation.
+    /// Marks an operation as not exposed over REST.
     pub const NONE: Self = Self::get("");
 
-    /// A route that reads.
+    /// Creates a `GET` route.
     #[must_use]
     pub const fn get(path: &'static str) -> Self {
         Self::new(Method::Get, path)
     }
 
-    /// A route that creates or starts something.
+    /// Creates a `POST` route.
     #[must_use]
     pub const fn post(path: &'static str) -> Self {
         Self::new(Method::Post, path)
     }
 
-    /// A route that sets something.
+    /// Creates a `PUT` route.
     #[must_use]
     pub const fn put(path: &'static str) -> Self {
         Self::new(Method::Put, path)
     }
 
-    /// A route that deletes something.
+    /// Creates a `DELETE` route.
     #[must_use]
     pub const fn delete(path: &'static str) -> Self {
         Self::new(Method::Delete, path)
@@ -102,8 +102,9 @@ impl Route {
         }
     }
 
-    /// Puts the fields that are not in the path into a JSON body, whose schema has this name. A field called `body` is
-    /// the whole body: so several operations can share its type.
+    /// Moves all non-path fields into a JSON body with the given schema name.
+    ///
+    /// A field named `body` is used as the entire body, which lets several operations share one body type.
     #[must_use]
     pub const fn body(self, schema: &'static str) -> Self {
         Self {
@@ -115,7 +116,7 @@ impl Route {
         }
     }
 
-    /// Like [`Route::body`], for a body that may be left out.
+    /// Like [`Route::body`], but the body may be omitted.
     #[must_use]
     pub const fn optional_body(self, schema: &'static str) -> Self {
         Self {
@@ -127,13 +128,13 @@ impl Route {
         }
     }
 
-    /// Keeps these fields out of the body: they are in the query.
+    /// Keeps these fields in the query string instead of the body.
     #[must_use]
     pub const fn query(self, query: &'static [&'static str]) -> Self {
         Self { query, ..self }
     }
 
-    /// Lets a header stand for a field. If a request has both, the header counts.
+    /// Accepts a header as an alternative to a field. The header takes precedence if both are present.
     #[must_use]
     pub const fn header(self, name: &'static str, field: &'static str) -> Self {
         Self {
@@ -148,7 +149,7 @@ impl Route {
         Self { success, ..self }
     }
 
-    /// Refuses requests over the network. Only the command line on the server can then send them.
+    /// Rejects requests from the network, so that only the local CLI can use the route.
     #[must_use]
     pub const fn local(self) -> Self {
         Self { is_local: true, ..self }
@@ -164,20 +165,20 @@ impl Route {
         }
     }
 
-    /// Whether the method is not `GET`.
+    /// Returns `true` for every method except `GET`.
     #[must_use]
     pub const fn is_change(self) -> bool {
         !matches!(self.method, Method::Get)
     }
 
-    /// The names in braces, in their order.
+    /// Returns the names of the path parameters, in order.
     pub fn path_fields(self) -> impl Iterator<Item = &'static str> {
         self.path
             .split('/')
             .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
     }
 
-    /// Whether this field of the request is in the JSON body.
+    /// Returns whether a request field belongs in the JSON body.
     #[must_use]
     pub fn has_in_body(self, field: &str) -> bool {
         self.body.is_some() && !self.query.contains(&field) && self.path_fields().all(|name| name != field)
@@ -185,7 +186,7 @@ impl Route {
 }
 
 impl Method {
-    /// The name in HTTP.
+    /// Returns the uppercase method name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Setting and removing the values of properties.
+//! Setting and unsetting properties.
 
 use std::collections::BTreeMap;
 
@@ -12,28 +12,28 @@ use super::{
 use crate::{cluster, operation::prelude::*};
 use base::settings::Value;
 
-/// Upper limit for properties in one request.
+/// Maximum number of properties per request.
 const SET_MAX: usize = 64;
 
 /// Set a property.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct SetProperty {
-    /// Its name.
+    /// Property name.
     pub name: String,
-    /// With `false`, nothing changes if the change would delete archived messages.
+    /// If `false`, the request fails when the change would delete archived messages.
     #[serde(default = "is_confirmed")]
     pub confirmed: bool,
     /// The new value.
     pub value: PropertyValue,
-    /// Servers to change. Default: all servers.
+    /// Nodes to apply the change to. Defaults to all nodes.
     #[serde(default)]
     pub scope: ValueScope,
-    /// Version of the stored values that the change depends on. If they have changed, nothing is set.
+    /// Version of the stored properties that the change is based on. The request fails if they have changed since.
     #[serde(skip)]
     pub read_version: Option<i64>,
 }
 
-/// Default for programs: they do not ask anybody.
+/// Serde default for `confirmed`. API clients are non-interactive, so confirmation is assumed.
 pub(super) fn is_confirmed() -> bool {
     true
 }
@@ -45,7 +45,7 @@ impl Operation for SetProperty {
         .query(&["confirmed"])
         .aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Owner;
-    // Each property declares its own effects, which `write` authorises.
+    // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
@@ -78,7 +78,7 @@ impl Operation for SetProperty {
 }
 
 impl SetProperty {
-    /// A request that sets a property for all servers, even if that deletes archived messages.
+    /// Builds a request that sets a property on all nodes, even if doing so deletes archived messages.
     #[must_use]
     pub fn of(name: &str, text: &str) -> Self {
         Self {
@@ -94,13 +94,13 @@ impl SetProperty {
 /// Remove a property's value, so that the default applies again.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UnsetProperty {
-    /// Its name.
+    /// Property name.
     pub name: String,
-    /// Servers to change. Default: all servers.
+    /// Nodes to apply the change to. Defaults to all nodes.
     #[serde(default)]
     #[schema(inline)]
     pub scope: ValueScope,
-    /// With `false`, the value stays if its removal would delete archived messages.
+    /// If `false`, the request fails when the change would delete archived messages.
     #[serde(default = "is_confirmed")]
     pub confirmed: bool,
 }
@@ -109,7 +109,7 @@ impl Operation for UnsetProperty {
     const NAME: &str = "property.unset";
     const ROUTE: Route = Route::delete("/properties/{name}").aliases(NameKind::Property, "name");
     const NEEDS: Needs = Needs::Owner;
-    // Each property declares its own effects, which `write` authorises.
+    // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
@@ -117,7 +117,7 @@ impl Operation for UnsetProperty {
         Some(
             entry(cx, self.scope, &self.name, None)
                 .await
-                .logged(|actor, _, name| tracing::info!(%actor, name, "a property was unset")),
+                .logged(|actor, _, name| tracing::info!(%actor, name, "property unset")),
         )
     }
 
@@ -133,12 +133,12 @@ impl Operation for UnsetProperty {
     }
 }
 
-/// Set several properties for all servers. If one value is invalid, nothing changes.
+/// Set several properties on all nodes atomically. If any value is invalid, nothing changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetProperties {
-    /// Values by property name, 64 at most.
+    /// Up to 64 values, keyed by property name.
     pub values: BTreeMap<String, PropertyValue>,
-    /// Version of the stored values that the change depends on. If they have changed, nothing is set.
+    /// Version of the stored properties that the change is based on. The request fails if they have changed since.
     #[serde(skip)]
     pub read_version: Option<i64>,
 }
@@ -149,7 +149,7 @@ impl Operation for SetProperties {
         .body("NewValues")
         .aliases(NameKind::Property, "values");
     const NEEDS: Needs = Needs::Owner;
-    // Each property declares its own effects, which `write` authorises.
+    // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = ();
 
@@ -174,6 +174,7 @@ impl Operation for SetProperties {
         if self.values.len() > SET_MAX {
             return Err(OpsError::TooManyProperties(SET_MAX));
         }
+
         let (mut accepted, mut wrong) = (Vec::new(), BTreeMap::new());
         for (name, value) in self.values {
             match cx
@@ -191,13 +192,14 @@ impl Operation for SetProperties {
         if !wrong.is_empty() {
             return Err(OpsError::Values(wrong));
         }
+
         let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, kept)| kept.change(name)).collect();
         write(cx, self.read_version, &Scope::Cluster, &changes).await
     }
 }
 
 impl SetProperties {
-    /// A request for these names, each with its value as text.
+    /// Builds a request from `(name, value)` pairs.
     pub fn of(values: impl IntoIterator<Item = (impl Into<String>, String)>) -> Self {
         let values = values.into_iter().map(|(name, text)| (name.into(), Value::Text(text)));
         Self {
@@ -212,7 +214,7 @@ async fn entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>)
     Entry::of(name).before(before).after(after)
 }
 
-/// The stored value of a property, if it can be read, and the new one, as the audit log has them.
+/// Returns a property's stored value (if readable) and its new value, both redacted for the audit log.
 async fn shown_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> (Option<String>, String) {
     let stored = cx.storage.properties().get(&cx.properties.scope(scope), name).await;
     let is_secret = cx.properties.is_secret(name).await;

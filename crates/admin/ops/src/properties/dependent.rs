@@ -1,13 +1,15 @@
-//! Changes that depend on the stored values, such as adding an entry to a list. None of them may undo another one that
-//! is made at the same time, on this node or another.
+//! Read-modify-write updates to properties, such as adding an entry to a list.
+//!
+//! Invariant: concurrent updates are never lost, even across nodes. Each write is conditional on the version that was
+//! read, and is retried on conflict.
 
 use super::SetProperty;
 use crate::operation::prelude::*;
 
-/// Attempts to make a change while others change properties, too.
+/// Maximum number of attempts under contention.
 const ATTEMPTS_MAX: usize = 20;
 
-/// Changes entries of a list, for all servers.
+/// Atomically edits a list property for all nodes.
 pub(crate) async fn change_list(
     cx: Call<'_>,
     name: &str,
@@ -31,8 +33,9 @@ pub(crate) async fn change_list(
     .await
 }
 
-/// Runs `change`, which reads values, and then sets new ones with the version that it gets. If a property has changed in
-/// between, nothing is set and `change` runs again.
+/// Runs a read-modify-write `change`, retrying if any property is modified concurrently.
+///
+/// `change` receives the current version and must make its write conditional on it.
 pub(crate) async fn read_and_set<F>(cx: Call<'_>, change: impl Fn(i64) -> F + Send + Sync) -> Result<(), OpsError>
 where
     F: Future<Output = Result<(), OpsError>> + Send,

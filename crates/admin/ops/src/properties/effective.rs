@@ -1,4 +1,4 @@
-//! Effective values of properties, and their sources.
+//! Resolves each property's effective value and its source.
 
 use std::collections::HashMap;
 
@@ -14,24 +14,24 @@ use base::settings::{Definition, Value, Values};
 pub enum Source {
     /// Default: no value is set.
     Default,
-    /// Value for all nodes.
+    /// Set for all nodes.
     Cluster,
-    /// Value for this node.
+    /// Set for this node only.
     Node,
-    /// Configuration: file and line, or variable.
+    /// Pinned in the configuration, by this file and line or environment variable.
     Pinned(String),
 }
 
 /// Effective value of a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveValue {
-    /// Value.
+    /// The value, not redacted.
     pub value: Value,
     /// Source of the value.
     pub source: Source,
-    /// Whether the value must not be shown.
+    /// Whether the value must be redacted before it is shown.
     pub is_secret: bool,
-    /// Reason why the stored value is not used, and the remedy.
+    /// Explains why the stored value is being ignored, and how to fix it.
     pub problem: Option<Text>,
 }
 
@@ -39,11 +39,10 @@ impl Properties {
     /// Returns the effective values of all properties.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn effective_values(&self) -> Result<HashMap<&'static str, EffectiveValue>, OpsError> {
-        // Boxed because operations contain other operations: together their futures are too large for the stack of a
-        // thread.
+        // Boxed because the futures of nested operations would otherwise overflow the thread's stack.
         let stored = Box::pin(self.decrypted()).await?;
         Ok(self
             .catalogue
@@ -52,10 +51,10 @@ impl Properties {
             .collect())
     }
 
-    /// Returns the same without their sources, for the settings of the crates.
+    /// Returns the effective values without their metadata, for populating each crate's `Settings` struct.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn values(&self) -> Result<Values, OpsError> {
         let values = self.effective_values().await?.into_iter();
@@ -64,10 +63,10 @@ impl Properties {
         ))
     }
 
-    /// Returns the effective value of a list, for operations that change single entries.
+    /// Returns a list property's effective value, for operations that edit individual entries.
     ///
     /// # Errors
-    /// If the stored value cannot be read: a change would lose its entries.
+    /// Fails if the stored value is unreadable, because writing the list back would lose its entries.
     pub async fn effective_list(&self, name: &str) -> Result<Vec<String>, OpsError> {
         let Some(held) = self.effective_values().await?.remove(name) else {
             return Ok(Vec::new());
@@ -78,7 +77,7 @@ impl Properties {
         }
     }
 
-    /// Priority: pinned value, value of this node, value of the cluster, default.
+    /// Picks the effective value. In order of precedence: pinned, per-node, cluster-wide, default.
     fn resolve(&self, definition: &Definition, stored: &[DecryptedValue]) -> EffectiveValue {
         let own_values = || stored.iter().filter(|decrypted| decrypted.name == definition.name);
         let is_secret = definition.is_secret || own_values().any(|decrypted| decrypted.is_sealed);
@@ -91,6 +90,7 @@ impl Properties {
                 problem,
             };
         }
+
         let places = [
             (Scope::Node(self.node.clone()), Source::Node),
             (Scope::Cluster, Source::Cluster),
@@ -110,7 +110,7 @@ impl Properties {
                     };
                 }
                 Err(error @ OpsError::Sealed(_)) => {
-                    let why = text!("the value that is set cannot be read: {error}");
+                    let why = text!("the stored value cannot be read: {error}");
                     self.log_once(definition.name, &why);
                     problem = problem.or(Some(why));
                 }
@@ -120,7 +120,7 @@ impl Properties {
                         "ignoring the stored secret: its value is not allowed"
                     );
                 }
-                // The value was allowed by another version or for another type of database.
+                // The value may have been valid in a different version or with a different database type.
                 Err(error) => tracing::warn!(name = definition.name, "ignoring the stored value: {error}"),
             }
         }

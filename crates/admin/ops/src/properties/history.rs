@@ -1,4 +1,4 @@
-//! History of property changes, and undo.
+//! Property change history and undo.
 
 use auth_backends::redact_urls;
 use storage::{Audit, Scope};
@@ -10,44 +10,44 @@ use super::{
 };
 use crate::{cluster, operation::prelude::*};
 
-/// List past changes of properties.
+/// List the property change history.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListPropertyChanges {
-    /// Only changes of this property.
+    /// Only changes to this property.
     pub name: Option<String>,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of changes, latest first.
+/// A page of property changes, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChangePage {
-    /// The changes.
+    /// Changes on this page.
     pub changes: Vec<PropertyChange>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A past change of a property.
+/// An entry in the property change history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PropertyChange {
-    /// ID. A string, because many languages cannot hold such a large number.
+    /// Change ID. Encoded as a string because it exceeds the integer range of many languages.
     pub id: String,
     /// Time of the change.
     pub at: Timestamp,
-    /// Administrator, token or program.
+    /// Administrator, token or process that made the change.
     pub actor: String,
-    /// The server that it applies to. None: all servers.
+    /// Node that the change applies to. Null if it applies to all nodes.
     pub node: Option<String>,
-    /// The property.
+    /// Property name.
     pub name: String,
-    /// Its label in forms.
+    /// The property's display label.
     #[serde(skip)]
     pub label: Text,
-    /// The value before. None if there was none.
+    /// Previous value. Null if the property was not set.
     pub before: Option<String>,
-    /// The value after. None if it was removed.
+    /// New value. Null if the property was unset.
     pub after: Option<String>,
 }
 
@@ -73,12 +73,12 @@ impl Operation for ListPropertyChanges {
     }
 }
 
-/// Undo a change: the property gets its previous value again.
+/// Undo a property change, restoring the previous value.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UndoPropertyChange {
     /// ID of the change.
     pub change: String,
-    /// With `false`, nothing changes if the change would delete archived messages.
+    /// If `false`, the request fails when the change would delete archived messages.
     #[serde(default = "is_confirmed")]
     pub confirmed: bool,
 }
@@ -87,7 +87,7 @@ impl Operation for UndoPropertyChange {
     const NAME: &str = "property.undo";
     const ROUTE: Route = Route::post("/history/{change}/undo");
     const NEEDS: Needs = Needs::Owner;
-    // Each property declares its own effects, which `write` authorises.
+    // Each property declares its own effects, which `write` authorizes.
     const EFFECTS: &[Effect] = &[];
     type Output = Property;
 
@@ -116,6 +116,7 @@ impl Operation for UndoPropertyChange {
         if stored.get(&change.scope, name).await? != change.after {
             return Err(OpsError::ChangedSince(name));
         }
+
         let value = match &change.before {
             Some(text) => {
                 let (_, value) = cx.properties.check_value_for(cx.actor, name, text)?;
@@ -127,7 +128,7 @@ impl Operation for UndoPropertyChange {
             None => None,
         };
         write(cx, None, &change.scope, &[plain(name, value.as_deref())]).await?;
-        tracing::info!(actor = %cx.actor, name, id = change.id, "a change of a property was undone");
+        tracing::info!(actor = %cx.actor, name, id = change.id, "property change undone");
         cx.properties.get(name).await
     }
 }

@@ -1,35 +1,36 @@
-//! Changes that delete data permanently. They need a confirmation.
+//! Detects property changes that permanently delete data and therefore require confirmation.
 
 use storage::Scope;
 
 use super::{Properties, ValueScope};
 use crate::OpsError;
 
-/// Age in days at which messages leave the archives; 0: never.
+/// Name of the archive retention property. A value of 0 keeps messages forever.
 const ARCHIVE_DAYS: &str = "archive.retention_days";
 
-/// A change of one property.
+/// A proposed change to one property.
 #[derive(Debug, Clone, Copy)]
 pub enum PropertyEdit<'a> {
-    /// A new value for the property with this name.
+    /// Set a property: scope, name and new value.
     Set(ValueScope, &'a str, &'a str),
-    /// No value of its own for the property with this name.
+    /// Unset the named property in this scope.
     Unset(ValueScope, &'a str),
-    /// Undo of the change with this ID.
+    /// Undo the change with this ID.
     Undo(i64),
 }
 
-/// Whether another age limit deletes archived messages, if the property is about that. Limits are days; 0: none.
+/// Returns whether changing `name` from `before` to `after` shortens archive retention. Values are in days, with 0
+/// meaning forever.
 #[must_use]
 pub fn deletes_messages(name: &str, before: i64, after: i64) -> bool {
     name == ARCHIVE_DAYS && after > 0 && (before == 0 || after < before)
 }
 
 impl Properties {
-    /// Checks that a change that nobody has confirmed deletes no data.
+    /// Checks that an unconfirmed change would not delete any data.
     ///
     /// # Errors
-    /// [`OpsError::DeletesMessages`] if it does. Other errors if the database fails.
+    /// Returns [`OpsError::DeletesMessages`] if it would. Also fails on a database error.
     pub async fn require_no_loss(&self, edit: PropertyEdit<'_>) -> Result<(), OpsError> {
         let (scope, name, own) = match edit {
             PropertyEdit::Set(scope, name, text) => (self.scope(scope), name.to_owned(), Some(text.to_owned())),
@@ -42,6 +43,7 @@ impl Properties {
         if name != ARCHIVE_DAYS {
             return Ok(());
         }
+
         let now = self.storage.properties().get(&scope, &name).await?;
         let (before, after) = (
             self.archive_days(&scope, now).await?,
@@ -53,7 +55,7 @@ impl Properties {
         }
     }
 
-    /// The age limit that applies in a scope with this value of its own. A value that is not allowed deletes nothing.
+    /// Returns the retention period that `scope` would have if its own value were `own`. An invalid value counts as 0.
     async fn archive_days(&self, scope: &Scope, own: Option<String>) -> Result<i64, OpsError> {
         let definition = self.definition(ARCHIVE_DAYS)?;
         let text = match (own, scope) {

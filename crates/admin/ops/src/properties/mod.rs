@@ -1,15 +1,14 @@
-//! System properties: effective values, their sources, and changes.
+//! Properties: runtime settings stored in the database.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | reading properties, and the checks of a value | here |
-//! | setting one property or several | `change` |
-//! | authorising and storing a change | `write` |
-//! | effective values and their sources | `effective` |
-//! | changes that depend on the stored values | `dependent` |
-//! | history and undo | `history` |
-//! | changes that delete data | `loss` |
-//! | properties with encrypted values | `secrets` |
+//! This module reads properties and validates values. Its submodules cover the rest:
+//!
+//! - `effective`: resolving the value in effect and its source
+//! - `change`: setting and unsetting properties
+//! - `write`: authorizing and storing a change
+//! - `dependent`: read-modify-write updates
+//! - `history`: change history and undo
+//! - `loss`: confirmation for changes that delete data
+//! - `secrets`: encrypted values
 
 mod change;
 mod dependent;
@@ -47,13 +46,13 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add::<UndoPropertyChange>();
 }
 
-/// Length of a value in a table, in characters.
+/// Values in CLI tables are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 60;
 
 /// List all properties with their values and where they are set.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListProperties {
-    /// Only properties with this text in their name.
+    /// Only properties whose name contains this text.
     #[serde(default)]
     #[arg(skip)]
     pub text: String,
@@ -62,43 +61,43 @@ pub struct ListProperties {
 /// All properties.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PropertyList {
-    /// The properties, by name.
+    /// Properties, sorted by name.
     pub properties: Vec<Property>,
 }
 
-/// `utoipa` takes a field of a type called `Value` for any JSON, and leaves its schema out.
+/// Works around `utoipa` treating any type named `Value` as arbitrary JSON and omitting its schema.
 type PropertyValue = Value;
 
-/// A property.
+/// A property with its effective value and metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Property {
-    /// Its name.
+    /// Property name.
     #[schema(example = "roster.max_items")]
     pub name: String,
-    /// The value in use on this server.
+    /// The effective value on this node.
     pub value: PropertyValue,
-    /// Origin of the value.
+    /// Source of the effective value.
     pub source: PropertySource,
-    /// The configuration setting that pins the value, if there is one.
+    /// Location in the configuration that pins the value, if any.
     pub pinned_by: Option<String>,
     /// The default value.
     pub default: PropertyValue,
     /// Description of allowed values.
     #[schema(value_type = String)]
     pub allowed: Text,
-    /// The allowed values, if there are only a few; otherwise empty.
+    /// The allowed values, for a property with a fixed set of choices. Empty otherwise.
     pub choices: Vec<String>,
     /// Whether a change takes effect only after a restart.
     pub needs_restart: bool,
     /// Description of the property.
     #[schema(value_type = String)]
     pub description: Text,
-    /// Whether the value is encrypted in the database. It is never returned; dots stand for it.
+    /// Whether the value is encrypted in the database. Secret values are always redacted.
     pub is_secret: bool,
-    /// Reason why the value that is set is not used, and what to do.
+    /// Explains why the stored value is being ignored, and how to fix it.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
-    /// Effects of a change. They decide who may make it.
+    /// Effects of changing the property, which determine who may change it.
     #[serde(default)]
     pub effects: Vec<Effect>,
     /// The command that maintains the value, if the property cannot be set directly.
@@ -109,26 +108,26 @@ pub struct Property {
     /// Label in forms.
     #[serde(skip)]
     pub label: Text,
-    /// Labels of `choices`, unless the value is a Boolean.
+    /// Display labels for `choices`. Empty for booleans.
     #[serde(skip)]
     pub choice_labels: Vec<Text>,
-    /// Place in forms.
+    /// Sort position in forms.
     #[serde(skip)]
     pub place: usize,
-    /// Whether a text may have several lines.
+    /// Whether the value is multi-line text.
     #[serde(skip)]
     pub has_lines: bool,
 }
 
-/// Origin of a property's value.
+/// Source of a property's effective value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PropertySource {
     /// The default: no value is set.
     Default,
-    /// Set for all servers.
+    /// Set for all nodes.
     Cluster,
-    /// Set for this server.
+    /// Set for this node only.
     Node,
     /// Pinned by the configuration.
     Pinned,
@@ -175,7 +174,7 @@ impl Command for ListProperties {
 /// Show one property with its description.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowProperty {
-    /// Name from the list.
+    /// Property name, as listed.
     pub name: String,
 }
 
@@ -202,7 +201,7 @@ impl Command for ShowProperty {
     }
 }
 
-/// The values of the system properties.
+/// Reads and validates properties on behalf of one node.
 #[derive(Clone)]
 pub struct Properties {
     storage: Storage,
@@ -214,32 +213,32 @@ pub struct Properties {
     logged_errors: Arc<Mutex<HashSet<String>>>,
 }
 
-/// Properties that the configuration pins, by name.
+/// Properties pinned in the configuration, keyed by name.
 pub type Pins = HashMap<String, Pinned>;
 
-/// Value of a property that the configuration pins.
+/// A property value pinned in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pinned {
-    /// Pinned value.
+    /// Overrides any stored value.
     pub value: Value,
-    /// File and line, or variable.
+    /// The file and line, or the environment variable, that pins it.
     pub by: String,
 }
 
-/// Servers that a value applies to.
+/// The nodes that a property value applies to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = PropertyScope)]
 pub enum ValueScope {
-    /// All servers that have no value of their own.
+    /// All nodes that do not override the value.
     #[default]
     Cluster,
-    /// Only the server that handles this request.
+    /// Only the node that handles this request.
     Node,
 }
 
 impl Properties {
-    /// The properties in `storage`, for the node with this name.
+    /// Creates a handle that resolves values for the node named `node`.
     #[must_use]
     pub fn new(
         storage: Storage,
@@ -258,11 +257,10 @@ impl Properties {
         }
     }
 
-    /// Returns one property.
+    /// Returns a property with its effective value.
     ///
     /// # Errors
-    /// If the name is unknown.
-    /// Reads a property with its effective value.
+    /// Fails if the name is unknown.
     #[crate::boxed]
     pub async fn get(&self, name: &str) -> Result<Property, OpsError> {
         let definition = self.definition(name)?;
@@ -271,7 +269,7 @@ impl Properties {
         Ok(Property::of(definition, held))
     }
 
-    /// Reason why a property cannot have this value now, if there is one.
+    /// Returns the error that setting this value would currently cause, if any.
     pub fn refusal(&self, name: &str, text: &str) -> Option<OpsError> {
         self.check_value(name, text).err()
     }
@@ -281,7 +279,7 @@ impl Properties {
         Ok((definition, self.read(definition, text)?))
     }
 
-    /// Checks a value, including whether the change would lock out the actor.
+    /// Validates a value, and also checks that it would not lock the actor out.
     fn check_value_for(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let (definition, value) = self.check_value(name, text)?;
         match address_blocked(actor, definition.name, &value) {
@@ -290,7 +288,7 @@ impl Properties {
         }
     }
 
-    /// Parses a value and checks it against the type of the database.
+    /// Parses a value and checks that the database type supports it.
     fn read(&self, definition: &Definition, text: &str) -> Result<Value, OpsError> {
         let name = definition.name;
         let value = definition.kind.parse(text).map_err(|bad| OpsError::BadValue {
@@ -304,6 +302,7 @@ impl Properties {
         }
     }
 
+    /// Looks up a property's definition, failing if the property is pinned.
     fn changeable(&self, name: &str) -> Result<&Definition, OpsError> {
         let definition = self.definition(name)?;
         match self.pins.load().get(definition.name) {
@@ -315,7 +314,7 @@ impl Properties {
         }
     }
 
-    /// Looks up the declaration of a property.
+    /// Looks up a property's definition.
     pub fn definition(&self, name: &str) -> Result<&Definition, OpsError> {
         self.catalogue
             .find(name)
@@ -338,7 +337,8 @@ fn no_property(catalogue: &Catalogue, name: &str) -> OpsError {
 }
 
 impl Property {
-    /// A setting that is no system property, for a form. Without a value, it has its default.
+    /// Presents an object's setting as a property so that it can be shown in a form. Uses the default if `value` is
+    /// `None`.
     pub(crate) fn with_value(definition: &Definition, value: Option<Value>) -> Self {
         let held = EffectiveValue {
             source: if value.is_some() {
@@ -397,7 +397,7 @@ impl Property {
         }
     }
 
-    /// The property as a command prints it after a change.
+    /// Formats the property for CLI output after a change.
     #[must_use]
     pub fn printout(&self) -> Printout {
         let restart = self.needs_restart.then(|| format!("{}.", self.applies()));
@@ -425,12 +425,12 @@ impl Property {
         if self.needs_restart {
             "Changes take effect after a restart"
         } else {
-            "Changes take effect at once"
+            "Changes take effect immediately"
         }
     }
 }
 
-/// Beginning of a value, so that it fits into a table. `hearth property get` prints all of it.
+/// Truncates a value to fit in a table. `hearth property get` shows it in full.
 #[must_use]
 pub fn beginning(value: &str) -> String {
     let mut characters = value.chars();

@@ -1,4 +1,4 @@
-//! Properties with secret values: encrypted in the database and never shown.
+//! Secret properties, whose values are encrypted in the database and always redacted.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use storage::{Audit, NewValue, Scope};
@@ -7,10 +7,10 @@ use super::{Properties, Property};
 use crate::{cluster, operation::prelude::*};
 use base::settings::{Definition, Value, is_secret_name};
 
-/// Encrypt the value of a property: from then on it is a secret and is never shown.
+/// Encrypt a property's value. From then on it is treated as a secret and never shown.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct EncryptProperty {
-    /// Name from the list.
+    /// Property name, as listed.
     pub name: String,
 }
 
@@ -22,7 +22,7 @@ impl Operation for EncryptProperty {
     type Output = Property;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "a property was encrypted")))
+        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "property encrypted")))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -34,10 +34,11 @@ impl Operation for EncryptProperty {
         let (name, stored) = (cx.properties.changeable(&self.name)?.name, cx.storage.properties());
         if cluster::is_cluster_wide(name) {
             return Err(OpsError::Impossible(text!(
-                "this property cannot be encrypted: servers read it before they have the key"
+                "this property cannot be encrypted: nodes read it before they have the encryption key"
             )));
         }
-        // The cluster and each node may have a value. New values are encrypted too, until all are removed.
+
+        // Encrypt the cluster-wide value and every per-node override. Future values stay encrypted until all are unset.
         let mut values = stored.list().await?;
         values.retain(|property| property.name == name);
         if values.is_empty() {
@@ -60,7 +61,7 @@ impl Command for EncryptProperty {
     }
 }
 
-/// A stored value after decryption, or the reason why it cannot be decrypted.
+/// A stored value after decryption. `text` holds the error if decryption failed.
 pub(super) struct DecryptedValue {
     pub(super) scope: Scope,
     pub(super) name: String,
@@ -86,15 +87,14 @@ impl StoredValue {
 }
 
 impl Properties {
-    /// Whether the value of a property must not be shown. Unknown names count as secret if they look like one, because
-    /// the name may be misspelt.
+    /// Returns whether a property's value must be redacted.
     pub(super) async fn is_secret(&self, name: &str) -> bool {
-        // An unknown name may be that of a secret, mistyped.
+        // Treat unknown names as secret, since they may be a misspelling of one.
         let by_nature = self.catalogue.find(name).is_none_or(|definition| definition.is_secret);
         by_nature || is_secret_name(name) || self.storage.properties().is_sealed(name).await.unwrap_or(true)
     }
 
-    /// Checks a value. If it may be a secret, the error does not repeat it.
+    /// Validates a value, redacting it from the error if it may be a secret.
     pub(super) async fn check_value_masked(
         &self,
         actor: &Actor,
@@ -114,13 +114,13 @@ impl Properties {
     /// Converts a value to its stored form and encrypts it if necessary.
     pub(super) async fn kept(&self, definition: &Definition, text: &str) -> Result<StoredValue, OpsError> {
         if definition.is_secret || self.storage.properties().is_sealed(definition.name).await? {
-            // A form was sent back without changing the placeholder.
+            // A form was submitted with the redaction placeholder unchanged.
             if text == Audit::MASK {
                 return Err(OpsError::Placeholder(definition.name));
             }
             return self.sealed(definition.name, text).await;
         }
-        // The same for a redacted URL.
+        // Likewise, reject a URL that still contains the placeholder.
         if definition.effects.contains(&Effect::Outbound) && text.contains(Audit::MASK) {
             return Err(OpsError::Placeholder(definition.name));
         }
@@ -161,13 +161,13 @@ impl Properties {
     }
 
     async fn open(&self, property: &storage::Property) -> Result<String, OpsError> {
-        let damaged = || OpsError::Sealed(text!("the stored value is damaged: set it again"));
+        let damaged = || OpsError::Sealed(text!("the stored value is corrupt: set it again"));
         let sealed = STANDARD.decode(&property.value).map_err(|_| damaged())?;
         let text = self.sealing.open(&context(&property.name), &sealed).await?;
         String::from_utf8(text).map_err(|_| damaged())
     }
 
-    /// Logs once that a value cannot be decrypted, unless the key is about to come.
+    /// Logs a decryption failure once, unless this node is still waiting to receive the encryption key.
     pub(super) fn log_once(&self, name: &str, why: &Text) {
         if !self.sealing.is_key_awaited() && self.logged_errors.lock().insert(format!("{name} {why}")) {
             tracing::error!(name, "{why}; using the default until then");
@@ -175,7 +175,7 @@ impl Properties {
     }
 }
 
-/// Context for the encryption: an encrypted value cannot be used for another property.
+/// Returns the associated data that binds an encrypted value to its property.
 fn context(name: &str) -> String {
     // Values that were encrypted before a rename must remain readable.
     format!("property {}", NameKind::Property.original(name))

@@ -1,4 +1,4 @@
-//! The one path by which operations change the value of a property.
+//! The single code path through which operations write property values.
 
 use auth_backends::redact_urls;
 use base::settings::Definition;
@@ -6,9 +6,9 @@ use storage::{Audit, NewValue, Scope};
 
 use crate::{openfire_api, operation::prelude::*, rooms::require_no_service_at};
 
-/// Authorises changes and stores all of them or none. A change without a value resets its property.
+/// Authorizes `changes` and stores them atomically. A change without a value resets its property.
 ///
-/// With `read_version`, nothing is stored if any property has changed since that version.
+/// If `read_version` is given, nothing is stored if any property has changed since that version.
 pub(super) async fn write(
     cx: Call<'_>,
     read_version: Option<i64>,
@@ -37,13 +37,13 @@ pub(super) async fn write(
     for change in changes {
         if let Some(value) = change.value {
             let value = redact_urls(if change.is_sealed { Audit::MASK } else { value });
-            tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "a property was set");
+            tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "property set");
         }
     }
     Ok(())
 }
 
-/// A change that needs no encryption: a reset, or a value from the history.
+/// Builds an unencrypted change, for a reset or a value restored from the history.
 pub(super) fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
     NewValue {
         name,
@@ -64,7 +64,8 @@ async fn authorize(
         if cx.is_nested {
             return Ok(());
         }
-        // It cannot remove a node's override, or a value whose encryption key is lost.
+        // Allow the resets that the managing operation cannot perform: a per-node override, or a value whose encryption
+        // key is lost.
         let name = definition.name;
         let is_repair =
             change.value.is_none() && (*scope != Scope::Cluster || cx.properties.get(name).await?.problem.is_some());
@@ -78,18 +79,20 @@ async fn authorize(
         cx.actor.authorize(effect)?;
     }
 
-    // The key has no parent whose revocation could end it. An import only carries over the existing one.
+    // Unlike a token, the Openfire secret key is not revoked with its creator's role. Imports are allowed because they
+    // only carry over an existing key.
     let is_by_server = cx.is_nested || matches!(cx.actor, Actor::Local { .. });
     if change.name == openfire_api::SECRET_PROPERTY && change.value.is_some() && !is_by_server {
         return Err(OpsError::Refused(text!(
-            "{name} would outlive your role: give the program an API token instead, or set it on the command line",
+            "{name} would outlive your role: give the client an API token instead, or set it on the command line",
             name = change.name
         )));
     }
     Ok(())
 }
 
-/// Refuses a change of address while a secret for the old address remains. `changes` is the whole request.
+/// Rejects a change of endpoint that would send an existing secret to the new destination. `changes` is the whole
+/// request.
 async fn require_no_redirected_secret(
     cx: Call<'_>,
     scope: &Scope,
@@ -109,7 +112,7 @@ async fn require_no_redirected_secret(
         return Ok(());
     }
 
-    // All scopes count: a node combines its own values with those of the cluster.
+    // Consider all scopes, because a node combines its overrides with the cluster-wide values.
     let pins = properties.pins.load();
     let is_set = |name: &str, is_replaced: bool| {
         let mut kept = rows
@@ -121,10 +124,11 @@ async fn require_no_redirected_secret(
     for definition in properties.catalogue.iter().filter(is_affected) {
         let secret = definition.name;
         let is_replaced = changes.iter().any(|other| other.name == secret);
-        // During the initial setup there is no old address yet.
+        // During initial setup there is no previous endpoint.
         if is_set(definition.sent_to[0], false) && is_set(secret, is_replaced) {
             return Err(OpsError::Refused(text!(
-                "{secret} would be sent to another address: unset it first, or enter it again along with {name}"
+                "{secret} would be sent to a different destination: unset it first, or enter it again along with \
+                 {name}"
             )));
         }
     }

@@ -1,18 +1,18 @@
-//! Groups that administer all rooms of their host. Their members need no role for the console.
+//! Groups whose members have owner privileges in every room on a host. The members need no console role.
 
 use crate::operation::prelude::*;
 
-/// List the groups whose members own all rooms of a host.
+/// List the groups whose members have owner privileges in all of a host's rooms.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListRoomAdministrators {
     /// Domain of the host.
     pub host: String,
 }
 
-/// Groups whose members own all chat rooms of a host.
+/// Groups whose members have owner privileges in all of a host's rooms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomAdministrators {
-    /// Names of the groups, sorted.
+    /// Group names, sorted.
     pub groups: Vec<String>,
 }
 
@@ -35,7 +35,7 @@ impl Command for ListRoomAdministrators {
     }
 }
 
-/// Give the members of a group the rights of an owner in all rooms of a host, as long as they are members.
+/// Give a group's members owner privileges in all of a host's rooms, for as long as they are in the group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct AddRoomAdministrators {
     /// Domain of the host.
@@ -64,11 +64,11 @@ impl Command for AddRoomAdministrators {
     const COMMAND: &str = "room.administrators.add";
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} administers the rooms of {}", self.group, self.host).into()
+        format!("{} now administers the rooms on {}", self.group, self.host).into()
     }
 }
 
-/// Take the rights of an owner from the members of a group.
+/// Revoke a group's owner privileges in a host's rooms.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveRoomAdministrators {
     /// Domain of the host.
@@ -97,11 +97,13 @@ impl Command for RemoveRoomAdministrators {
     const COMMAND: &str = "room.administrators.remove";
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} no longer administers the rooms of {}", self.group, self.host).into()
+        format!("{} no longer administers the rooms on {}", self.group, self.host).into()
     }
 }
 
-/// Whoever may change the group decides who has the rights. The rooms learn of a change within a second.
+/// Grants or revokes the group's privileges. Rooms pick up the change within a second.
+///
+/// Anyone who can edit the group's membership thereby controls who holds these privileges.
 async fn set_administrators(cx: Call<'_>, host: &str, group: &str, is_administrator: bool) -> Result<(), OpsError> {
     let stored = cx.storage.groups().get(cx.host(host).await?, group).await?;
     let stored = stored.ok_or_else(|| OpsError::NoGroup(group.to_owned()))?;
@@ -109,6 +111,6 @@ async fn set_administrators(cx: Call<'_>, host: &str, group: &str, is_administra
         .rooms()
         .set_administrators(stored.number, is_administrator)
         .await?;
-    tracing::info!(actor = %cx.actor, host, group, is_administrator, "the administrators of chat rooms were changed");
+    tracing::info!(actor = %cx.actor, host, group, is_administrator, "room administrators changed");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Affiliations of users and groups with a room (XEP-0045 §5.2).
+//! Room affiliations for users and groups (XEP-0045 §5.2).
 
 use std::fmt;
 
@@ -7,58 +7,58 @@ use protocol::{Jid, xep::muc};
 use super::{find_room, occupants::query, reason, room_change, user_address};
 use crate::{lookup::logged_address, operation::prelude::*};
 
-/// Relation of an address to a room (XEP-0045 §5.2).
+/// A user's long-lived association with a room (XEP-0045 §5.2).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Affiliation {
-    /// Owner.
+    /// Room owner.
     Owner,
-    /// Administrator of the room.
+    /// Room administrator.
     Admin,
-    /// Member.
+    /// Room member.
     Member,
-    /// No relation.
+    /// No affiliation.
     #[default]
     None,
-    /// Banned.
+    /// Banned from the room.
     Outcast,
 }
 
-/// List the owners, administrators and members of a room, and who is banned.
+/// List a room's owners, administrators, members and banned users.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListAffiliations {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
     /// Only this affiliation.
     #[schema(inline)]
     pub affiliation: Option<Affiliation>,
-    /// Only addresses with this text, in any case.
+    /// Only JIDs containing this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// A page of affiliations, by address.
+/// A page of affiliations, sorted by JID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AffiliationPage {
-    /// The affiliations.
+    /// Affiliations on this page.
     pub affiliations: Vec<Affiliated>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// An address with its affiliation.
+/// An entry in a room's affiliation list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Affiliated {
     /// Bare JID, or a domain whose users are all banned.
     pub jid: String,
-    /// Affiliation.
+    /// The JID's affiliation with the room.
     pub affiliation: Affiliation,
-    /// Nickname that only this user may have.
+    /// Nickname reserved for this user.
     pub nick: Option<String>,
-    /// Reason that somebody gave.
+    /// Reason given when the affiliation was set.
     pub reason: Option<String>,
 }
 
@@ -72,7 +72,7 @@ impl Operation for ListAffiliations {
     async fn run(self, cx: Call<'_>) -> Result<AffiliationPage, OpsError> {
         let (size, found) = (self.page.size()?, find_room(cx, &self.room).await?);
         let text = self.text.trim().to_lowercase();
-        // A room has at most 10,000.
+        // A room has at most 10,000 affiliations, so filter them in memory.
         let stored = cx.storage.rooms().affiliations(found.number()).await?;
         let all = stored.into_iter().filter_map(|stored| {
             Some(Affiliated {
@@ -92,16 +92,16 @@ impl Operation for ListAffiliations {
     }
 }
 
-/// Set the affiliation of somebody with a room.
+/// Set a user's affiliation with a room.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetAffiliation {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
     /// Bare JID, or a domain to ban.
     pub address: String,
-    /// `none` removes it, and `outcast` is a ban.
+    /// New affiliation. Use `none` to remove it, or `outcast` to ban.
     pub affiliation: Affiliation,
-    /// Reason, which the people in the room receive.
+    /// Reason shown to the room's occupants.
     #[serde(default)]
     pub reason: String,
 }
@@ -145,23 +145,23 @@ impl Operation for SetAffiliation {
 /// List the groups whose members have an affiliation with the room.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListRoomGroups {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
 }
 
-/// Groups whose members have an affiliation with a room, by name.
+/// Groups whose members have an affiliation with a room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomGroupList {
-    /// The groups.
+    /// Groups, sorted by name.
     pub groups: Vec<RoomGroup>,
 }
 
 /// A group whose members have an affiliation with a room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomGroup {
-    /// Name of the group, which is on the host of the room.
+    /// Name of a group on the room's host.
     pub name: String,
-    /// Affiliation of its members.
+    /// Affiliation given to the group's members.
     pub affiliation: Affiliation,
 }
 
@@ -195,14 +195,14 @@ impl Command for ListRoomGroups {
     }
 }
 
-/// Give the members of a group an affiliation with a room, as long as they are members.
+/// Give a group's members an affiliation with a room, for as long as they are in the group.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SetRoomGroup {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
-    /// Name of a group of the room's host.
+    /// Name of a group on the room's host.
     pub group: String,
-    /// `owner`, `admin` or `member`; `none` removes it.
+    /// `owner`, `admin` or `member`, or `none` to remove the affiliation.
     pub affiliation: Affiliation,
 }
 
@@ -226,7 +226,7 @@ impl Operation for SetRoomGroup {
         };
         let group = cx.storage.groups().get(found.room.host, &self.group).await?;
         let group = group.ok_or(OpsError::NoGroup(self.group))?;
-        // The room learns of it within a second.
+        // The room picks up the change within a second.
         Ok(cx
             .storage
             .rooms()
@@ -236,7 +236,7 @@ impl Operation for SetRoomGroup {
 }
 
 impl Affiliation {
-    /// The affiliation with this name in XEP-0045.
+    /// Parses an XEP-0045 affiliation name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::from_str(name, false).ok()
@@ -250,7 +250,7 @@ impl From<muc::Affiliation> for Affiliation {
 }
 
 impl fmt::Display for Affiliation {
-    /// The name in XEP-0045.
+    /// Writes the XEP-0045 affiliation name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }

@@ -13,54 +13,54 @@ use protocol::{
 use super::{Room, ShowRoom, checked, find_room, locate_room, reason, room_change, user_address};
 use crate::{Success, operation::prelude::*};
 
-/// Setting with the password of a room.
+/// Name of the room password setting.
 const PASSWORD: &str = "muc#roomconfig_roomsecret";
 /// Maximum number of settings in one request.
 const CHANGES_MAX: usize = 100;
 
-/// List the settings of a room.
+/// List a room's settings.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowRoomSettings {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
 }
 
-/// The settings of a room.
+/// A room's configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomSettings {
     /// All settings.
     pub settings: Vec<RoomSetting>,
 }
 
-/// A setting of a room (XEP-0045).
+/// A field in the room configuration form (XEP-0045).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomSetting {
-    /// Name.
+    /// Field name.
     #[schema(example = "muc#roomconfig_membersonly")]
     pub name: String,
-    /// Description.
+    /// Human-readable description.
     pub label: String,
-    /// The values. Passwords are never shown.
+    /// Current values. Passwords are omitted.
     pub values: Vec<String>,
-    /// Values to choose from. Empty: any.
+    /// Allowed values. Empty if the field is free-form.
     pub options: Vec<String>,
-    /// Label of each option, in English.
+    /// English label for each option.
     #[serde(skip)]
     pub option_labels: Vec<String>,
-    /// Kind of its values.
+    /// The field's value type.
     #[serde(skip)]
     pub kind: RoomSettingKind,
 }
 
-/// Kind of the values of a setting.
+/// The value type of a room setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RoomSettingKind {
     /// `1` or `0`.
     Flag,
-    /// A text or a number.
+    /// A string or a number.
     #[default]
     Text,
-    /// A text that is never shown. An empty one changes nothing.
+    /// A write-only string. Submitting an empty value leaves it unchanged.
     Password,
     /// One of the options, or a number.
     Choice,
@@ -95,12 +95,12 @@ impl Command for ShowRoomSettings {
     }
 }
 
-/// Change settings of a room. The others stay.
+/// Change a room's settings. Omitted settings are left unchanged.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ConfigureRoom {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
-    /// Names and values.
+    /// New values, keyed by setting name.
     pub settings: BTreeMap<String, Vec<String>>,
 }
 
@@ -123,15 +123,15 @@ impl Operation for ConfigureRoom {
     }
 }
 
-/// Create a room for somebody. It is open at once.
+/// Create a room on behalf of a user. It can be joined immediately.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreateRoom {
-    /// Address of the room.
+    /// Room JID.
     #[schema(example = "garden@conference.example.org")]
     pub jid: String,
     /// Bare JID of the owner.
     pub owner: String,
-    /// Settings that are not the default ones: names and values.
+    /// Settings that override the defaults, keyed by name.
     #[serde(default)]
     pub settings: BTreeMap<String, Vec<String>>,
 }
@@ -161,23 +161,24 @@ impl Operation for CreateRoom {
         {
             return Err(OpsError::RoomExists(jid));
         }
+
         let owner = user_address(cx, &self.owner).await?;
         cx.rooms.create(&jid, &owner, form(&self.settings)?).await?;
-        tracing::info!(actor = %cx.actor, room = %jid, "a chat room was created");
+        tracing::info!(actor = %cx.actor, room = %jid, "room created");
         cx.call(ShowRoom { room: self.jid }).await
     }
 }
 
-/// Destroy a room with its messages. Its occupants are removed.
+/// Destroy a room, deleting its messages and removing its occupants.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DestroyRoom {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
-    /// Reason, which the people in the room receive.
+    /// Reason shown to the room's occupants.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub reason: String,
-    /// Address of a room that replaces this one.
+    /// JID of a room that replaces this one.
     #[serde(default)]
     #[arg(long, default_value = "", value_name = "ROOM")]
     pub alternate: String,
@@ -215,11 +216,11 @@ impl Operation for DestroyRoom {
     }
 }
 
-/// The submitted form for these changes.
+/// Builds the configuration form submission for these changes.
 fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
     if changes.len() > CHANGES_MAX {
         return Err(OpsError::Field(text!(
-            "there are more than {max} settings in one request",
+            "a request can change at most {max} settings",
             max = CHANGES_MAX
         )));
     }
@@ -239,7 +240,7 @@ fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
     Ok(form)
 }
 
-/// Changes as the audit log has them. The password is hidden even if the name of its setting is misspelt.
+/// Formats changes for the audit log. The password is redacted even if its setting name is misspelled.
 fn describe(changes: &BTreeMap<String, Vec<String>>) -> String {
     let change = |(name, values): (&String, &Vec<String>)| {
         if name.contains("secret") {
@@ -252,7 +253,7 @@ fn describe(changes: &BTreeMap<String, Vec<String>>) -> String {
 }
 
 impl RoomSetting {
-    /// The setting in a field; none for fields that are no settings.
+    /// Converts a form field, or returns `None` if it is not a setting.
     fn of(field: Field) -> Option<Self> {
         let kind = match field.kind? {
             FieldKind::Boolean => RoomSettingKind::Flag,
@@ -260,7 +261,7 @@ impl RoomSetting {
             FieldKind::TextPrivate => RoomSettingKind::Password,
             FieldKind::ListSingle => RoomSettingKind::Choice,
             FieldKind::ListMulti => RoomSettingKind::Choices,
-            // Lists of users are affiliations.
+            // JID fields are managed as affiliations instead.
             FieldKind::JidMulti | FieldKind::JidSingle | FieldKind::Hidden | FieldKind::Fixed => return None,
         };
         let name = field.var?;

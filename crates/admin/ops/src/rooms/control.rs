@@ -1,4 +1,4 @@
-//! Interface to the chat rooms of the running servers.
+//! The interface through which operations reach live rooms.
 
 use std::{future::ready, pin::Pin};
 
@@ -9,18 +9,19 @@ use storage::LogId;
 
 use crate::{OpsError, sessions::error_text};
 
-/// Functions of the room service that operations use. They work for rooms on every node.
+/// Access to the running MUC service. Methods work regardless of which node runs the room.
 pub trait RoomControl: Send + Sync {
-    /// Domain of the rooms of a host; none: there are no rooms.
+    /// Returns the domain of a host's main MUC service, or `None` if it has none.
     fn domain(&self, host: &str) -> Option<String>;
 
-    /// Sends a room the payload of an IQ (XEP-0045) with the rights of an owner. Returns the payload of the answer.
+    /// Sends an IQ (XEP-0045) to a room with owner privileges, and returns the response payload.
     fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>>;
 
-    /// Creates a room with its first owner and this configuration. It is open at once, and stays without people.
+    /// Creates a room with an initial owner and configuration. The room is unlocked immediately and exists without
+    /// occupants.
     fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()>;
 
-    /// Removes the messages before this one from the memory of a room, after they were deleted from the database.
+    /// Evicts messages older than `before` from a room's in-memory history, after they were deleted from the database.
     fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()>;
 
     /// Changes the subject of a room.
@@ -28,35 +29,36 @@ pub trait RoomControl: Send + Sync {
         Box::pin(ready(Err(OpsError::NoServer)))
     }
 
-    /// Has a room read itself from the database again, after an import. Without a server, no memory has it.
+    /// Reloads a room from the database after an import. Does nothing if the server is not running.
     fn reload<'a>(&'a self, _room: &'a Jid) -> RoomAnswer<'a, ()> {
         Box::pin(ready(Ok(())))
     }
 
-    /// Counts the people in these rooms.
+    /// Counts the occupants of these rooms.
     fn count_occupants(&self, rooms: Vec<String>) -> RoomFuture<'_, Occupancy>;
 
-    /// Finds the rooms with the most people.
+    /// Returns up to `max` rooms with the most occupants.
     fn fullest(&self, max: usize) -> RoomFuture<'_, Occupancy>;
 }
 
-/// Future of the room service.
+/// A boxed future returned by `RoomControl`.
 pub type RoomFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Future with the answer of a room. It fails with [`OpsError::NoServer`] if no server runs.
+/// A room's pending response. Resolves to [`OpsError::NoServer`] if the server is not running.
 pub type RoomAnswer<'a, T> = RoomFuture<'a, Result<T, OpsError>>;
 
-/// Number of people in rooms.
+/// Occupant counts for a set of rooms.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Occupancy {
-    /// Addresses of rooms with people in them, and their number. The fullest room comes first.
+    /// `(room JID, occupants)` for each non-empty room, busiest first.
     pub rooms: Vec<(String, u32)>,
-    /// Whether all nodes have answered.
+    /// Whether all nodes responded.
     pub is_complete: bool,
 }
 
-/// Implementation for processes without a running server. It has the first part of the rooms' domain; empty: there are
-/// no rooms.
+/// Stub implementation for processes that are not running the server.
+///
+/// Holds the MUC subdomain, which is empty if there is no MUC service.
 #[derive(Debug, Clone, Default)]
 pub struct NoRooms(pub String);
 

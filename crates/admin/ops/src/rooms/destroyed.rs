@@ -1,38 +1,38 @@
-//! Addresses of destroyed rooms. For some days (`muc.reserved_days`), only the former owners can use them again.
+//! Reserved JIDs of destroyed rooms. Only a room's former owners can reuse its JID during `muc.reserved_days`.
 
 use storage::RoomService;
 
 use super::{locate_room, room_domains};
 use crate::operation::prelude::*;
 
-/// List the destroyed rooms of a host whose addresses only their former owners can use.
+/// List a host's destroyed rooms whose JIDs are still reserved for their former owners.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListDestroyedRooms {
     /// Domain of the host.
     pub host: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of destroyed rooms whose addresses are reserved, by name.
+/// A page of destroyed rooms with reserved JIDs, sorted by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DestroyedRoomPage {
-    /// The rooms.
+    /// Rooms on this page.
     pub rooms: Vec<DestroyedRoom>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A destroyed room. Only its former owners can use its address, for `muc.reserved_days`.
+/// A destroyed room. Its JID is reserved for its former owners for `muc.reserved_days`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DestroyedRoom {
-    /// Address.
+    /// Room JID.
     pub jid: String,
-    /// Time of the destruction.
+    /// When the room was destroyed.
     pub destroyed_at: Timestamp,
-    /// Address of the room that replaces it.
+    /// JID of the replacement room, if any.
     pub alternate: Option<String>,
 }
 
@@ -76,10 +76,10 @@ impl Command for ListDestroyedRooms {
     }
 }
 
-/// Let everybody use the address of a destroyed room again.
+/// Release a destroyed room's JID so that anyone can reuse it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReleaseRoom {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
 }
 
@@ -92,7 +92,7 @@ impl Operation for ReleaseRoom {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(Entry::of(&self.room).logged(
-            |actor, _, room| tracing::info!(%actor, %room, "the address of a destroyed chat room was released"),
+            |actor, _, room| tracing::info!(%actor, %room, "reserved room JID released"),
         ))
     }
 

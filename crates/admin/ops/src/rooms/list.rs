@@ -1,4 +1,4 @@
-//! Lists of rooms.
+//! Listing and showing rooms.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use storage::{FoundRoom, RoomConfig, RoomFilter, RoomService};
 use super::{Found, find_room, room_domains};
 use crate::operation::prelude::*;
 
-/// Number of rooms from which the fullest ones are chosen.
+/// Sorting by occupants considers only this many of the busiest rooms.
 const FULLEST_MAX: usize = 1000;
 /// Rooms read per query when filtering by a setting, which the database cannot do.
 const SCAN_BATCH: u32 = 500;
@@ -16,30 +16,30 @@ const SCAN_BATCH: u32 = 500;
 /// List chat rooms.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListRooms {
-    /// The host. Default: all hosts that the token may access.
+    /// Domain of the host. Defaults to all hosts that the token can access.
     pub host: Option<String>,
-    /// Only rooms with this text in their name or title, in any case.
+    /// Only rooms whose name or title contains this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// Only rooms that have no owner any more.
+    /// Only rooms that no longer have an owner.
     #[serde(default)]
     pub without_owner: bool,
-    /// Only rooms whose message archive is turned off.
+    /// Only rooms with message archiving disabled.
     #[serde(default)]
     pub without_archive: bool,
     /// Sort order. Default: `name`.
     #[serde(default)]
     #[schema(inline)]
     pub order: RoomOrder,
-    /// Whether the order is descending.
+    /// Sort in descending order.
     #[serde(default)]
     pub descending: bool,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     pub page: Page,
 }
 
-/// Sort order of rooms.
+/// Sort order for room listings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoomOrder {
@@ -50,30 +50,30 @@ pub enum RoomOrder {
     Created,
     /// By the time of the last message.
     LastMessage,
-    /// Only rooms with people in them, the fullest first.
+    /// By number of occupants, highest first. Empty rooms are omitted.
     Occupants,
 }
 
 /// A page of rooms.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomPage {
-    /// The rooms.
+    /// Rooms on this page.
     pub rooms: Vec<Room>,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
 /// A chat room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Room {
-    /// Address.
+    /// Room JID.
     #[schema(example = "garden@conference.example.org")]
     pub jid: String,
-    /// Name for people. It may be empty.
+    /// Human-readable name. May be empty.
     pub title: String,
-    /// Whether the room is in the public list.
+    /// Whether the room is publicly listed.
     pub is_public: bool,
-    /// Whether the room stays when everybody has left.
+    /// Whether the room persists after its last occupant leaves.
     pub is_persistent: bool,
     /// Whether the room archives its messages (`muc#roomconfig_enablearchiving`).
     pub has_archive: bool,
@@ -81,9 +81,9 @@ pub struct Room {
     pub has_owner: bool,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Time of the last message that is stored.
+    /// Time of the most recent stored message.
     pub last_message_at: Option<Timestamp>,
-    /// Number of people in the room. None: unknown, because a server does not answer.
+    /// Number of occupants. Null if unknown because a node is unreachable.
     pub occupants: Option<u32>,
 }
 
@@ -113,7 +113,7 @@ impl Operation for ListRooms {
 }
 
 impl ListRooms {
-    /// Rooms in an order of the database. `domains` are those of the rooms, with their services.
+    /// Returns matching rooms, sorted by the database. `domains` maps each MUC domain to its service.
     async fn sorted(
         &self,
         cx: Call<'_>,
@@ -144,7 +144,7 @@ impl ListRooms {
         Ok(rooms.into_iter().filter_map(with_address).collect())
     }
 
-    /// Rooms with occupants, the fullest first.
+    /// Returns matching non-empty rooms, busiest first.
     async fn fullest(
         &self,
         cx: Call<'_>,
@@ -158,12 +158,14 @@ impl ListRooms {
             let is_excluded = (self.without_owner && room.owners > 0) || (self.without_archive && has_archive(room));
             has_text && !is_excluded
         };
+
         let mut rooms = occupied(cx, domains).await;
         if text.is_empty() && !self.without_owner && !self.without_archive {
-            // All rooms are wanted, so those on the previous pages need not be read.
+            // With no filter, earlier pages can be skipped without loading their rooms.
             rooms.drain(..skip.min(rooms.len()));
             skip = 0;
         }
+
         let mut found = Vec::new();
         for (service, jid) in rooms {
             let room = cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await?;
@@ -218,7 +220,7 @@ fn has_archive(room: &FoundRoom) -> bool {
 /// Show a room.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowRoom {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
 }
 
@@ -236,10 +238,10 @@ impl Operation for ShowRoom {
     }
 }
 
-/// List the domains of chat rooms. There is none if the server has no rooms.
+/// List the MUC service domains. Empty if the server has no MUC service.
 #[derive(Debug, Default)]
 pub struct ListRoomDomains {
-    /// The host. Default: all hosts that the actor may access.
+    /// Domain of the host. Defaults to all hosts that the actor can access.
     pub host: Option<String>,
 }
 
@@ -255,7 +257,7 @@ impl Operation for ListRoomDomains {
     }
 }
 
-/// Addresses of the rooms with occupants, and their services. The fullest room comes first.
+/// Returns the service and JID of each non-empty room, busiest first.
 async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(RoomService, Jid)> {
     let rooms = cx.rooms.fullest(FULLEST_MAX).await.rooms.into_iter();
     let with_service = |(address, _): (String, u32)| {
@@ -265,7 +267,7 @@ async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(
     rooms.filter_map(with_service).collect()
 }
 
-/// Adds the number of occupants of each room.
+/// Converts stored rooms to their API representation, adding live occupant counts.
 async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
     let addresses = found.iter().map(|found| found.jid.to_string()).collect();
     let counted = cx.rooms.count_occupants(addresses).await;
@@ -288,7 +290,7 @@ async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
 }
 
 impl RoomOrder {
-    /// The order in which the database lists rooms; none: it does not know their occupants.
+    /// Returns the equivalent database order, or `None` for occupant counts, which the database does not have.
     fn stored(self) -> Option<storage::RoomOrder> {
         match self {
             Self::Name => Some(storage::RoomOrder::Name),
@@ -299,7 +301,7 @@ impl RoomOrder {
     }
 }
 
-/// Text for the database. Of an address, only the name counts.
+/// Normalizes a search term, keeping only the localpart if it is a JID.
 fn needle(text: &str) -> String {
     let name = text.split('@').next().unwrap_or_default();
     name.trim().to_lowercase()

@@ -1,4 +1,4 @@
-//! Messages of a room.
+//! Operations on a room's message archive.
 
 use protocol::{Element, ns};
 use storage::LogId;
@@ -9,17 +9,17 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Show the age of a room's messages.
+/// Show the time range covered by a room's archive.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowRoomArchive {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
 }
 
-/// Stored messages of a room.
+/// The time range covered by a room's archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomArchive {
-    /// Time of the oldest message. None: there are no messages.
+    /// Time of the oldest message. Null if the archive is empty.
     pub first_at: Option<Timestamp>,
     /// Time of the newest message.
     pub last_at: Option<Timestamp>,
@@ -42,12 +42,12 @@ impl Operation for ShowRoomArchive {
     }
 }
 
-/// Search the messages of a room. Only owners may do this, and it is recorded in the audit log.
+/// Search a room's archive. Requires the owner role and is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SearchRoomArchive {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
-    /// The search.
+    /// Search criteria.
     pub body: MessageSearch,
 }
 
@@ -68,10 +68,10 @@ impl Operation for SearchRoomArchive {
     }
 }
 
-/// Delete all messages of a room.
+/// Delete all messages in a room's archive.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeleteRoomArchive {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
 }
 
@@ -88,26 +88,26 @@ impl Operation for DeleteRoomArchive {
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
         let found = find_room(cx, &self.room).await?;
-        // Messages that arrive from now on stay.
+        // Keep messages that arrive after this point.
         let (log, before) = (cx.storage.log(), cx.storage.log().next_id());
         let deleted_messages = log.delete_archived(found.number().into(), Some(before)).await?;
         match cx.rooms.forget_messages(&found.jid, before).await {
-            // Without a server, no memory has them.
+            // If the server is not running, there is no in-memory history to evict.
             Ok(()) | Err(OpsError::NoServer) => Ok(DeletedArchive { deleted_messages }),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Retract one message. Chat clients hide it.
+/// Retract a message so that chat clients hide it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RetractMessage {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
-    /// ID of the message, from a search. With the command, `search --json` has it.
+    /// Message ID from a search. In the CLI, use `search --json` to see it.
     #[arg(value_name = "ID", allow_negative_numbers = true)]
     pub message: String,
-    /// Reason, which the people in the room receive.
+    /// Reason shown to the room's occupants.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub reason: String,
@@ -130,7 +130,8 @@ impl Operation for RetractMessage {
         if cx.storage.log().get(found.number().into(), id).await?.is_none() {
             return Err(OpsError::NoMessage);
         }
-        // XEP-0425
+
+        // XEP-0425: moderated message retraction.
         let reason = reason(&self.reason)?.map(|text| Element::new("reason", ns::MODERATE).text(text));
         let moderate = Element::new("moderate", ns::MODERATE)
             .attr("id", id.to_string())
@@ -142,6 +143,6 @@ impl Operation for RetractMessage {
 
 impl Command for RetractMessage {
     fn print(&self, (): &()) -> Printout {
-        "the message is retracted".into()
+        "message retracted".into()
     }
 }

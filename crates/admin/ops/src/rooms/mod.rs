@@ -1,7 +1,7 @@
 //! Operations on chat rooms (MUC).
 //!
-//! Lists come from the database. A change goes to the room itself, which runs on one of the servers. So everybody there
-//! sees it at once.
+//! Listings are read from the database. Changes are sent to the live room, on whichever node runs it, so that occupants
+//! see them immediately.
 
 mod administrators;
 mod affiliations;
@@ -51,32 +51,33 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<RemoveRoomService>();
 }
 
-/// A room with its address.
+/// A stored room together with its JID.
 pub(crate) struct Found {
     pub(crate) jid: Jid,
     room: FoundRoom,
 }
-/// Maximum length of a text for a room, in bytes.
+
+/// Maximum length of text sent to a room, such as a reason or a setting value.
 const TEXT_BYTES_MAX: usize = 1000;
 
 impl Found {
-    /// ID of the room.
+    /// Returns the room's database ID.
     pub(crate) fn number(&self) -> RoomNumber {
         self.room.room.number
     }
 
-    /// Whether the room is deleted when its last occupant leaves.
+    /// Returns whether the room is deleted when its last occupant leaves.
     pub(crate) fn is_temporary(&self) -> bool {
         !self.room.room.is_persistent
     }
 
-    /// Sends the room a change, with the rights of an owner.
+    /// Sends the room an IQ set with owner privileges.
     async fn change(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
         cx.rooms.request(&self.jid, IqType::Set, payload).await.map(drop)
     }
 }
 
-/// Finds a room whose host the actor may access.
+/// Looks up a room, checking that the actor can access its host.
 pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsError> {
     let (jid, service) = locate_room(cx, address).await?;
     match cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await? {
@@ -85,7 +86,7 @@ pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsE
     }
 }
 
-/// Parses the address of a room, which need not exist. Returns its service, too.
+/// Parses a room JID and resolves its MUC service. The room itself need not exist.
 pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
     let jid = address.trim().parse::<Jid>().ok();
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
@@ -99,12 +100,12 @@ pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomServic
     Err(OpsError::NoRoom(jid))
 }
 
-/// The account with this address, or an address of another server.
+/// Parses a user's bare JID, which must be either remote or an existing local account.
 async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
     let no_address = || OpsError::NoAccountAddress(address.to_owned());
     let jid = address.trim().parse::<Jid>().map_err(|_| no_address())?.to_bare();
     let local = jid.local().ok_or_else(no_address)?;
-    // Otherwise somebody could register the name later, and would have the rights.
+    // Otherwise anyone could register the name later and inherit the affiliation.
     if let Some(host) = cx.storage.hosts().find(jid.domain()).await?
         && cx.storage.accounts().find(host, local).await?.is_none()
     {
@@ -113,31 +114,31 @@ async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
     Ok(jid)
 }
 
-/// The entry in the audit log for a change of a room.
+/// Builds the audit entry for a room change.
 pub(crate) fn room_change(address: &str) -> Entry {
     Entry::of(address)
-        .logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "a chat room was changed"))
+        .logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
 }
 
-/// Checks a text that occupants get. XML does not allow control characters.
+/// Validates and trims text that will be sent to occupants. Control characters are rejected because XML forbids them.
 pub(crate) fn checked(text: &str) -> Result<&str, OpsError> {
     let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     let is_wrong = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
     if text.len() > TEXT_BYTES_MAX {
         return Err(OpsError::Field(text!(
-            "the text has more than {max} bytes",
+            "the text must be at most {max} bytes long",
             max = TEXT_BYTES_MAX
         )));
     }
     if text.contains(is_wrong) {
         return Err(OpsError::Field(text!(
-            "the text has characters that are not allowed in a message"
+            "the text contains characters that are not allowed in a message"
         )));
     }
     Ok(text.trim())
 }
 
-/// A reason that occupants get; none if it is empty.
+/// Validates a reason shown to occupants. Returns `None` if it is empty.
 fn reason(text: &str) -> Result<Option<String>, OpsError> {
     let text = checked(text)?;
     Ok((!text.is_empty()).then(|| text.to_owned()))

@@ -1,4 +1,4 @@
-//! The occupants of a room.
+//! Listing and kicking room occupants.
 
 use protocol::{
     Element, IqType, ns,
@@ -11,27 +11,27 @@ use crate::operation::prelude::*;
 /// List the occupants of a room.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListOccupants {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
 }
 
-/// The people in a room, by nickname.
+/// A room's current occupants.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OccupantList {
-    /// The people.
+    /// Occupants, sorted by nickname.
     pub occupants: Vec<Occupant>,
 }
 
-/// A person in a room.
+/// A room occupant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Occupant {
-    /// Nickname.
+    /// Nickname in the room.
     pub nick: String,
-    /// Real address.
+    /// Real JID.
     pub jid: String,
     /// Role: `visitor`, `participant` or `moderator`.
     pub role: String,
-    /// Affiliation.
+    /// The occupant's affiliation with the room.
     pub affiliation: Affiliation,
 }
 
@@ -57,7 +57,8 @@ impl Operation for ListOccupants {
             let items = answer.iter().flat_map(Element::elements);
             occupants.extend(items.filter_map(|item| Occupant::of(Item::parse(item).ok()?, role)));
         }
-        // A role may have changed between two answers.
+
+        // An occupant whose role changed between the queries may appear twice.
         occupants.sort_by(|one, other| one.nick.cmp(&other.nick));
         occupants.dedup_by(|one, other| one.nick == other.nick);
         Ok(OccupantList { occupants })
@@ -75,14 +76,14 @@ impl Occupant {
     }
 }
 
-/// Remove somebody from a room. To keep them out, set their affiliation to outcast.
+/// Kick an occupant from a room. To ban them, set their affiliation to outcast.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct KickOccupant {
-    /// Address, such as garden@conference.localhost.
+    /// Room JID, such as garden@conference.localhost.
     pub room: String,
-    /// Nickname.
+    /// The occupant's nickname.
     pub nick: String,
-    /// Reason, which the people in the room receive.
+    /// Reason shown to the room's occupants.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub reason: String,
@@ -101,7 +102,7 @@ impl Operation for KickOccupant {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
-        // A nickname may begin with a space, so the result is not used.
+        // Discard the trimmed result, because a nickname may begin with a space.
         checked(&self.nick)?;
         let item = Item {
             role: Some(Role::None),
@@ -119,7 +120,7 @@ impl Command for KickOccupant {
     }
 }
 
-/// Request with one item (XEP-0045 §9).
+/// Wraps one item in a `muc#admin` query (XEP-0045 §9).
 pub(super) fn query(item: &Item) -> Element {
     Element::new("query", ns::MUC_ADMIN).child(item.to_element(ns::MUC_ADMIN))
 }

@@ -1,4 +1,4 @@
-//! Services for chat rooms. Every host has the main one of `muc.subdomain`, and may have further ones.
+//! MUC services. Every host has a main service at `muc.subdomain`, and may have additional ones.
 
 use protocol::Jid;
 use storage::{Host, RoomList, RoomService, RoomServiceConfig};
@@ -6,40 +6,40 @@ use storage::{Host, RoomList, RoomService, RoomServiceConfig};
 use super::checked;
 use crate::operation::prelude::*;
 
-/// Maximum number of further services of a host. Its certificate names them all.
+/// Bounds the additional services per host, because the host's certificate lists all of them.
 const SERVICES_MAX: usize = 50;
 
-/// List the services for chat rooms of a host.
+/// List a host's chat room (MUC) services.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListRoomServices {
     /// Domain of the host.
     pub host: String,
 }
 
-/// The services for chat rooms of a host. The main one comes first.
+/// A host's chat room services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomServiceList {
-    /// The services.
+    /// Services, with the main one first.
     pub services: Vec<RoomServiceInfo>,
 }
 
-/// A service for chat rooms.
+/// A chat room (MUC) service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomServiceInfo {
-    /// Its domain.
+    /// The service's domain.
     #[schema(example = "private.example.org")]
     pub domain: String,
-    /// First part of the domain.
+    /// First label of the domain.
     pub subdomain: String,
-    /// Name for people. It may be empty.
+    /// Human-readable name. May be empty.
     pub title: String,
-    /// Whether it is the one that the property `muc.subdomain` names.
+    /// Whether this is the main service, configured by the `muc.subdomain` property.
     pub is_main: bool,
-    /// Whether clients find it only by its address.
+    /// Whether the service is hidden from service discovery.
     pub is_hidden: bool,
-    /// Whether only administrators, and those in the property `muc.creators`, can create rooms.
+    /// Whether room creation is limited to administrators and users listed in `muc.creators`.
     pub is_restricted: bool,
-    /// Value of the property `muc.creation`, which decides about new rooms unless the service is restricted.
+    /// Value of the `muc.creation` property, which controls room creation unless the service is restricted.
     #[serde(skip)]
     pub creation: String,
 }
@@ -86,22 +86,22 @@ impl Command for ListRoomServices {
     }
 }
 
-/// Add a further service for chat rooms to a host, or change one.
+/// Add or update an additional chat room service on a host.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct SetRoomService {
     /// Domain of the host.
     pub host: String,
-    /// First part of its domain, such as private.
+    /// First label of the service's domain, such as private.
     pub subdomain: String,
-    /// Name for people.
+    /// Human-readable name.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub title: String,
-    /// Clients find it only by its address.
+    /// Hide the service from service discovery.
     #[serde(default)]
     #[arg(long)]
     pub hidden: bool,
-    /// Only administrators, and those in the property `muc.creators`, can create rooms.
+    /// Limit room creation to administrators and users listed in `muc.creators`.
     #[serde(default)]
     #[arg(long)]
     pub restricted: bool,
@@ -110,7 +110,7 @@ pub struct SetRoomService {
 impl Operation for SetRoomService {
     const NAME: &str = "room.service.set";
     const ROUTE: Route = Route::put("/hosts/{host}/room-services/{subdomain}").body("RoomServiceChange");
-    // It takes a domain, which another host or a component might need.
+    // Restricted to owners because it claims a domain that another host or a component might need.
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ();
@@ -140,16 +140,16 @@ impl Operation for SetRoomService {
 
 impl Command for SetRoomService {
     fn print(&self, (): &()) -> Printout {
-        format!("{}.{} has chat rooms", self.subdomain, self.host).into()
+        format!("chat room service {}.{} saved", self.subdomain, self.host).into()
     }
 }
 
-/// Remove a further service for chat rooms. It must have no rooms.
+/// Remove an additional chat room service. It must have no rooms.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveRoomService {
     /// Domain of the host.
     pub host: String,
-    /// First part of its domain.
+    /// First label of the service's domain.
     pub subdomain: String,
 }
 
@@ -188,9 +188,9 @@ impl Command for RemoveRoomService {
     }
 }
 
-/// Checks that a host can get a service with this subdomain.
+/// Checks that a new service can be added to `host` at this subdomain.
 async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), OpsError> {
-    /// Subdomains of services that no property names.
+    /// Subdomains of built-in services that are not configurable.
     const FIXED: [&str; 3] = ["upload", "proxy", "search"];
     let invalid = |why| Err(OpsError::invalid("subdomain", why));
     let domain = format!("{subdomain}.{}", host.domain);
@@ -200,6 +200,7 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
             "a subdomain can have up to 63 lowercase letters, digits and hyphens"
         ));
     }
+
     let hosts = cx.storage.hosts().list().await?;
     let has_it = |other: &Host| other.domain == domain || domains_of(cx, other).any(|(known, _)| known == domain);
     let pubsub = cx.properties.effective_values().await?.remove("pubsub.service");
@@ -213,6 +214,7 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
     {
         return invalid(text!("{domain} is in use: choose another subdomain"));
     }
+
     if host.room_services.len() >= SERVICES_MAX {
         return invalid(text!(
             "a host can have at most {max} additional chat room services",
@@ -222,7 +224,7 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
     Ok(())
 }
 
-/// Checks that no further service for chat rooms has a domain.
+/// Fails if `domain` belongs to an additional MUC service.
 pub(crate) async fn require_no_service(cx: Call<'_>, domain: &str) -> Result<(), OpsError> {
     let (subdomain, above) = domain.split_once('.').unwrap_or_default();
     let has_it = |host: &Host| host.domain == above && host.room_services.iter().any(|it| it.subdomain == subdomain);
@@ -232,7 +234,7 @@ pub(crate) async fn require_no_service(cx: Call<'_>, domain: &str) -> Result<(),
     }
 }
 
-/// Checks that the value of a property does not take the domain of a further service for chat rooms.
+/// Fails if setting `property` to `subdomain` would conflict with an additional MUC service.
 pub(crate) async fn require_no_service_at(cx: Call<'_>, property: &str, subdomain: &str) -> Result<(), OpsError> {
     if ["muc.subdomain", "pubsub.service"].contains(&property) {
         for host in cx.storage.hosts().list().await? {
@@ -248,7 +250,7 @@ fn in_use(domain: &str) -> OpsError {
     OpsError::Refused(text!("{domain} is in use: choose another subdomain"))
 }
 
-/// The services of a host with their domains, the main one first.
+/// Returns a host's MUC services with their domains, starting with the main service.
 pub fn domains_of<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (String, RoomService)> + use<'a> {
     let main = cx.rooms.domain(&host.domain).map(|domain| (domain, host.id.into()));
     main.into_iter().chain(host.room_services.iter().map(|config| {
@@ -260,7 +262,7 @@ pub fn domains_of<'a>(cx: Call<'_>, host: &'a Host) -> impl Iterator<Item = (Str
     }))
 }
 
-/// The services of the requested host, or of all hosts that the actor may access.
+/// Returns the MUC services on the requested host, or on all hosts that the actor can access.
 pub(super) async fn room_domains(
     cx: Call<'_>,
     requested: Option<&str>,

@@ -1,52 +1,52 @@
-//! Record of who was in a room, and when.
+//! Room visit history: which users were in a room, and when.
 
 use storage::{RoomService, VisitFilter};
 
 use super::{locate_room, services::domains_of};
 use crate::{accounts::searched_address, lookup::logged_address, operation::prelude::*};
 
-/// List who was in a room, the latest first, also after the room has ended. Only owners may do this,
-/// and it is recorded in the audit log.
+/// Search a room's visit history, newest first, even if the room no longer exists. Requires the owner role and is
+/// recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SearchVisits {
-    /// Address of the chat room.
+    /// Room JID.
     pub room: String,
-    /// Address of a person. Default: everybody.
+    /// Only visits by this JID. Defaults to all users.
     #[serde(default)]
     pub with: String,
-    /// Only people who were there at this time or later.
+    /// Only users who were present at or after this time.
     #[serde(default, deserialize_with = "read_time")]
     pub since: Option<Timestamp>,
-    /// Only people who entered before this time.
+    /// Only users who joined before this time.
     #[serde(default, deserialize_with = "read_time")]
     pub until: Option<Timestamp>,
-    /// Start of the page: the `next` value of the previous page.
+    /// Pagination cursor: the `next` value from the previous page.
     pub before: Option<String>,
     /// Maximum number of entries, 1 to 499. Default: 50.
     pub limit: Option<u32>,
 }
 
-/// A page of visits, the latest first.
+/// A page of visits, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VisitPage {
-    /// The visits.
+    /// Visits on this page.
     pub visits: Vec<Visit>,
-    /// Value of `before` for the next page. None after the last page.
+    /// Cursor to pass as `before` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
-/// A visit of a room.
+/// One user's stay in a room.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Visit {
-    /// Address of the person.
+    /// The user's real JID.
     pub jid: String,
-    /// Nickname.
+    /// Nickname used in the room.
     pub nick: String,
-    /// Time of entering.
+    /// When the user joined.
     pub entered_at: Timestamp,
-    /// Time of leaving. None: the person is still there.
+    /// When the user left. Null if they are still in the room.
     pub left_at: Option<Timestamp>,
-    /// Whether the room has ended since. A later room may have its address.
+    /// Whether the room has since been destroyed. A newer room may have the same JID.
     #[serde(default)]
     pub has_room_ended: bool,
 }
@@ -60,10 +60,10 @@ impl Operation for SearchVisits {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let who = match self.with.trim() {
-            "" => "everybody".to_owned(),
+            "" => "all users".to_owned(),
             with => logged_address(with),
         };
-        Some(Entry::of(&self.room).after(format!("visits of {who}")))
+        Some(Entry::of(&self.room).after(format!("visits by {who}")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
@@ -77,6 +77,7 @@ impl Operation for SearchVisits {
             until: self.until,
             before: self.before.map(|id| parse_id(&id, "before")).transpose()?,
         };
+
         let mut stored = rooms.visits(service.clone(), name, &filter, size + 1).await?;
         if stored.is_empty()
             && rooms.find(service.clone(), name).await?.is_none()
@@ -87,6 +88,7 @@ impl Operation for SearchVisits {
         {
             return Err(OpsError::NoRoom(jid));
         }
+
         let next = cut_page(&mut stored, size).map(|visit| visit.id.to_string());
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
@@ -102,23 +104,23 @@ impl Operation for SearchVisits {
     }
 }
 
-/// Find the rooms that have ended and whose visits are still kept, the last visited first.
+/// Find rooms that no longer exist but still have visit history, most recently visited first.
 #[derive(Debug, Default)]
 pub struct FindPastRooms {
-    /// The host. Default: all hosts.
+    /// Domain of the host. Defaults to all hosts.
     pub host: Option<String>,
-    /// Part of the room's name, or its address. Empty: all.
+    /// Part of the room's name, or its JID. Empty matches all rooms.
     pub text: String,
     /// Maximum number of rooms, 1 to 499.
     pub limit: u32,
 }
 
-/// A room that has ended.
+/// A room that no longer exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastRoom {
-    /// Its address.
+    /// The room's former JID.
     pub jid: String,
-    /// End of its last visit.
+    /// When its last occupant left.
     pub left_at: Timestamp,
 }
 

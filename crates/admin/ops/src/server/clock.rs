@@ -1,25 +1,25 @@
-//! The state of the server's clock, and the confirmation of the date after a jump.
+//! Clock status, and confirmation of the date after a clock jump.
 
 use jiff::{civil::Date, tz::Offset};
 use storage::ClockStatus;
 
 use crate::operation::prelude::*;
 
-/// Show whether this server trusts its clock. While it does not, it deletes nothing by age.
+/// Show whether this node trusts its clock. Age-based deletion is paused while it does not.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowClock {}
 
-/// The state of a server's clock.
+/// A node's clock status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClockReport {
-    /// Time of the system clock.
+    /// Current time according to the system clock.
     pub system_time: Timestamp,
-    /// Why deletion by age is paused. None: the clock is trusted.
+    /// Reason age-based deletion is paused. Null if the clock is trusted.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
-    /// Time of the database's clock, if it differs from the system clock.
+    /// Current time according to the database, if it differs from the system clock.
     pub database_time: Option<Timestamp>,
-    /// The time that the server expected, if the clock has jumped and the date needs confirmation.
+    /// Time that the node expected, if the clock has jumped and the date needs confirmation.
     pub expected_time: Option<Timestamp>,
 }
 
@@ -86,7 +86,7 @@ impl Operation for ConfirmClock {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let Ok(date) = self.date.trim().parse::<Date>() else {
-            return Err(OpsError::invalid("date", text!("write the date as YYYY-MM-DD")));
+            return Err(OpsError::invalid("date", text!("enter the date as YYYY-MM-DD")));
         };
         let now = cx.storage.clock().system_time();
         // The administrator may be in any time zone.
@@ -114,16 +114,16 @@ impl Command for ConfirmClock {
     }
 }
 
-/// Explains why deletion by age is paused. `None` if it is not.
+/// Explains why age-based deletion is paused, or returns `None` if it is not.
 #[must_use]
 pub fn clock_problem(status: ClockStatus) -> Option<Text> {
     Some(match status {
         ClockStatus::Trusted => return None,
         ClockStatus::Skewed(ahead) if ahead.is_positive() => {
-            text!("clock skew: the server's clock is ahead of the database's, so this server deletes no expired data")
+            text!("clock skew: this node's clock is ahead of the database's, so it is not deleting expired data")
         }
         ClockStatus::Skewed(_) => {
-            text!("clock skew: the server's clock is behind the database's, so this server deletes no expired data")
+            text!("clock skew: this node's clock is behind the database's, so it is not deleting expired data")
         }
         ClockStatus::Jumped(ahead) if ahead.is_positive() => {
             text!("the clock is more than 5 days ahead of the last trusted time, so no expired data is deleted")

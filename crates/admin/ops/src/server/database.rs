@@ -1,22 +1,22 @@
-//! State of the database, as this server sees it.
+//! Database health as seen by this node.
 
 use base::settings::Properties;
 use storage::Health;
 
 use crate::operation::prelude::*;
 
-/// Show the state of the database. Values that it does not return in time are unknown, with the reason.
+/// Show database health. Values that time out are reported as unknown, with the reason.
 #[derive(Debug, Default)]
 pub struct ShowDatabase;
 
-/// State of the database.
+/// The database's type, location and health.
 #[derive(Debug, Clone)]
 pub struct DatabaseInfo {
     /// Type: sqlite, postgres or mysql.
     pub kind: String,
-    /// Address without its password.
+    /// Connection URL, without the password.
     pub address: String,
-    /// Health data.
+    /// Results of the diagnostic queries.
     pub health: Health,
 }
 
@@ -35,12 +35,12 @@ impl Operation for ShowDatabase {
     }
 }
 
-/// Settings for the database page.
+/// Properties for the console's Database page.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DatabaseSettings {
     /// Database statements that take at least this many milliseconds, including the wait for a connection, are listed
     /// as slow on the console's database page.
-    #[property("database.slow_statement_ms", "Database statements count as slow after", range = 1..=60_000)]
+    #[property("database.slow_statement_ms", "Slow database statement threshold", range = 1..=60_000)]
     #[effects(none)]
     #[default(500)]
     pub slow_statement_ms: u32,

@@ -1,4 +1,4 @@
-//! Check results, as the console shows them.
+//! Health check results, as shown in the console.
 
 use i18n::Text;
 
@@ -7,10 +7,10 @@ use i18n::Text;
 pub struct Finding {
     /// `good`, `warn` or `bad`.
     pub severity: &'static str,
-    /// Object of the check.
+    /// The component that was checked.
     pub subject: Text,
-    /// Result as text.
+    /// Description of the result.
     pub message: Text,
-    /// Remedy.
+    /// Suggested fix, if any.
     pub advice: Option<Text>,
 }

@@ -1,4 +1,4 @@
-//! The regular work of the servers, with its last results.
+//! Scheduled jobs and their most recent results.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::{
     operation::{micros, prelude::*},
 };
 
-/// List the regular work of the servers, such as the deletion of old data, each job with its last result.
+/// List scheduled jobs, such as deleting expired data, with their most recent results.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListJobs {}
 
-/// The jobs of all servers that have answered.
+/// Scheduled jobs on all nodes that responded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobList {
-    /// The jobs.
+    /// One entry per job, merged across nodes.
     pub jobs: Vec<JobInfo>,
     /// IDs of the nodes that did not respond.
     #[serde(default)]
@@ -28,34 +28,35 @@ pub struct JobList {
     pub node_names: NodeNames,
 }
 
-/// A job.
+/// A scheduled job.
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Job)]
 pub struct JobInfo {
-    /// What it does.
+    /// Human-readable job name.
     #[schema(value_type = String)]
     pub name: Text,
-    /// Usual time between two runs, in seconds.
+    /// Normal interval between runs, in seconds.
     pub period_secs: u64,
-    /// Whether each server runs it for itself. Otherwise the senior server runs it for all.
+    /// Whether the job runs on every node rather than only on the leader.
     pub is_on_every_server: bool,
-    /// Its last run on any server. If each server runs it, a failure comes first. None: it has not run yet.
+    /// The most recent run on any node, or null if there has been none. For jobs that run on every node, failures take
+    /// precedence.
     pub last: Option<JobRun>,
 }
 
-/// A run of a job.
+/// One run of a scheduled job.
 // Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobRun {
-    /// Node number of the server.
+    /// ID of the node that ran the job.
     pub node: u64,
-    /// Its end.
+    /// When the run finished.
     #[serde(with = "micros")]
     pub at: Timestamp,
-    /// Whether it has failed.
+    /// Whether the run failed.
     pub has_failed: bool,
-    /// What it has done, or why it has failed.
+    /// Summary of the work done, or the error.
     #[schema(value_type = String)]
     pub result: Text,
 }
@@ -118,7 +119,7 @@ impl Command for ListJobs {
 }
 
 impl JobInfo {
-    /// Of the runs on several servers, the one with the highest rank is shown.
+    /// Returns a sort key for choosing among runs on different nodes. The highest is shown.
     fn rank(&self) -> Option<(bool, Timestamp)> {
         self.last
             .as_ref()
@@ -145,7 +146,7 @@ impl From<Report> for JobInfo {
 }
 
 impl Services {
-    /// The jobs of all subjects of this crate.
+    /// Returns all of this crate's scheduled jobs.
     #[must_use]
     pub fn jobs(self: &Arc<Self>) -> Vec<Job> {
         let mut jobs = accounts::jobs(self);

@@ -1,4 +1,4 @@
-//! Server logs: the latest lines of each node, and temporary log levels.
+//! Reading a node's recent log lines and temporarily changing its log levels.
 
 pub use base::logging::{
     LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, SWITCHED_LEVELS_MAX,
@@ -7,15 +7,15 @@ pub use base::logging::{
 
 use crate::operation::prelude::*;
 
-/// Upper limit for the duration in minutes: one day. For a permanent change there is `log.level` in the configuration.
+/// Maximum duration of a log level override (one day). Use the `log.level` configuration key for a permanent change.
 pub const LEVEL_MINUTES_MAX: u32 = 1440;
 
-/// Read the log of a server.
+/// Read one node's log.
 #[derive(Debug, Default)]
 pub struct ReadLog {
-    /// Node number of the server.
+    /// Node ID.
     pub node: u64,
-    /// The lines to read.
+    /// Selects the lines to return.
     pub filter: LogFilter,
 }
 
@@ -32,18 +32,18 @@ impl Operation for ReadLog {
     }
 }
 
-/// Change the log level of a module on a server, for some minutes.
+/// Temporarily override a module's log level on one node.
 #[derive(Debug, Default)]
 pub struct SetLogLevel {
-    /// Node number of the server.
+    /// Node ID.
     pub node: u64,
-    /// Name of the server, for the audit log.
+    /// Node name, for the audit log.
     pub name: String,
     /// One of [`LOG_TARGETS`], or a module inside one.
     pub target: String,
-    /// The level. `None`: the configured one applies again.
+    /// The new level, or `None` to restore the configured one.
     pub level: Option<LogLevel>,
-    /// The duration.
+    /// Duration of the override.
     pub minutes: u32,
 }
 
@@ -58,7 +58,7 @@ impl Operation for SetLogLevel {
             Some(level) => format!("{level} for {}", counted(self.minutes, "minute", "minutes")),
             None => "as configured".to_owned(),
         };
-        Some(Entry::of(format!("{} of server {}", self.target, self.name)).after(after))
+        Some(Entry::of(format!("{} on node {}", self.target, self.name)).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -71,7 +71,7 @@ impl Operation for SetLogLevel {
         } = self;
         if !is_log_target(&target) {
             return Err(OpsError::Field(text!(
-                "the part must be one of {parts}, or a module inside one such as c2s::session",
+                "the module must be one of {parts}, or a submodule such as c2s::session",
                 parts = LOG_TARGETS.join(", ")
             )));
         }

@@ -1,13 +1,13 @@
-//! Mail: a test of its settings.
+//! Testing the outgoing email configuration.
 
 use transport::mail::MailError;
 
 use crate::operation::prelude::*;
 
-/// Send a test mail, and wait until the mail server has taken it.
+/// Send a test email and wait for the mail server to accept it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct TestMail {
-    /// Recipient of the test mail, such as alice@example.org.
+    /// Recipient's email address, such as alice@example.org.
     pub address: String,
 }
 
@@ -23,15 +23,15 @@ impl Operation for TestMail {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let text = "This mail is a test of your chat server. Its settings for mail are right.\n";
-        let sent = cx.mailer.send(&[self.address], "Test mail", text).await;
+        let text = "This is a test email from your chat server. Its email settings are working.\n";
+        let sent = cx.mailer.send(&[self.address], "Test email", text).await;
         sent.map_err(|error| OpsError::Refused(error.text().on_node(cx.node_name())))
     }
 }
 
 impl Command for TestMail {
     fn print(&self, (): &()) -> Printout {
-        format!("the mail server has taken a mail to {}", self.address).into()
+        format!("the mail server accepted a test email to {}", self.address).into()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The logs of all servers as one, ordered by time. Each server is asked for a page of its own log.
+//! A cluster-wide log view, built by fetching a page from each node and merging the lines by time.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -7,65 +7,65 @@ use futures_util::future::{OptionFuture, join_all};
 use super::{LOG_PAGE_MAX, LogFilter, LogLine, LogPage, ReadLog};
 use crate::{cluster::FindNode, operation::prelude::*};
 
-/// Read the logs of all servers, or of one.
+/// Read the logs from all nodes, or from one.
 #[derive(Debug, Clone, Default)]
 pub struct ReadLogs {
-    /// Name or node number of a server. Empty: all.
+    /// Node name or ID. Empty selects all nodes.
     pub node: String,
-    /// The lines to read. Its positions are replaced by those below.
+    /// Selects the lines to return. Its positions are overridden by `after` and `before`.
     pub filter: LogFilter,
-    /// Only newer lines: [`MergedLog::last`] of an earlier answer. The limit then applies to each server.
+    /// Only lines after [`MergedLog::last`] from an earlier response. If set, the limit applies per node.
     pub after: LogPositions,
-    /// Only older lines: [`MergedLog::older`] of an earlier answer.
+    /// Only lines before [`MergedLog::older`] from an earlier response.
     pub before: LogPositions,
 }
 
-/// A line number for each node. As text: `5:120,6:88`.
+/// A cursor holding one line number per node ID, formatted as `5:120,6:88`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogPositions(BTreeMap<u64, u64>);
 
-/// The logs of several servers.
+/// Log lines merged from several nodes.
 #[derive(Debug, Clone, Default)]
 pub struct MergedLog {
     /// The lines, oldest first.
     pub lines: Vec<ServerLine>,
-    /// All servers, by name, also those that were not asked.
+    /// All nodes, sorted by name, including those that were not queried.
     pub servers: Vec<ServerLog>,
-    /// The latest line of each server.
+    /// Position of each node's most recent line.
     pub last: LogPositions,
-    /// Positions for older lines; none: there are none.
+    /// Cursor for the next older page, or `None` if there are no older lines.
     pub older: Option<LogPositions>,
 }
 
-/// A log line with its server.
+/// A log line and the node that wrote it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerLine {
-    /// Name of the server.
+    /// Node name.
     pub server: String,
-    /// The line.
+    /// The log record.
     #[serde(flatten)]
     pub line: LogLine,
 }
 
-/// A server, and its answer.
+/// One node's response to a log query.
 #[derive(Debug, Clone)]
 pub struct ServerLog {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
-    /// Its name.
+    /// Display name.
     pub name: String,
-    /// Its name for links, as [`Node::link_name`](crate::cluster::Node::link_name).
+    /// Unambiguous identifier for links; see [`Node::link_name`](crate::cluster::Node::link_name).
     pub link_name: String,
-    /// Its page without the lines, or the reason why there is none. `None`: it was not asked.
+    /// The node's page, with its lines moved to the merged log, or the error. `None` if the node was not queried.
     pub page: Option<Result<LogPage, Text>>,
 }
 
-/// A server whose lines are missing.
+/// A node whose log could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MissingLog {
-    /// Name of the server.
+    /// Node name.
     pub server: String,
-    /// The reason.
+    /// Error message.
     #[schema(value_type = String)]
     pub reason: Text,
 }
@@ -90,6 +90,7 @@ impl Operation for ReadLogs {
                 .id,
             ),
         };
+
         let ask = |(node, name, link_name): (u64, String, String)| {
             let has_older = self.before.0.is_empty() || self.before.0.contains_key(&node);
             let filter = LogFilter {
@@ -120,7 +121,7 @@ impl ReadLogs {
         for (index, server) in servers.iter_mut().enumerate() {
             let Some(Ok(page)) = &mut server.page else { continue };
             last.0.insert(server.node, page.last);
-            // A line without a time, or after a change of the clock, stays behind the one before it.
+            // Clamp timestamps so that a missing time or a clock change cannot reorder one node's lines.
             let mut at = Timestamp::MIN;
             for line in std::mem::take(&mut page.lines) {
                 at = at.max(line.at);
@@ -129,12 +130,14 @@ impl ReadLogs {
         }
         last.0
             .retain(|node, _| servers.iter().any(|server| server.node == *node));
+
         lines.sort_by_key(|(at, index, _)| (*at, *index));
         let surplus = match self.after.0.is_empty() {
             true => lines.len().saturating_sub(self.filter.limit as usize),
             false => 0,
         };
         let (left_out, shown) = lines.split_at(surplus);
+
         let older = servers.iter().enumerate().filter_map(|(index, server)| {
             let page = server.page.as_ref()?.as_ref().ok()?;
             let is_own = |(_, of, _): &&(Timestamp, usize, LogLine)| *of == index;
@@ -146,11 +149,12 @@ impl ReadLogs {
             Some((server.node, before))
         });
         let mut older: BTreeMap<u64, u64> = older.collect();
-        // Older pages ask them again, and so name them, too.
+        // Keep unreachable nodes in the cursor, so that older pages retry them and still report them as missing.
         if !older.is_empty() {
             let silent = servers.iter().filter(|server| matches!(server.page, Some(Err(_))));
             older.extend(silent.map(|server| (server.node, self.before.of(server.node))));
         }
+
         let named = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
             server: servers[index].name.clone(),
             line,
@@ -163,7 +167,7 @@ impl ReadLogs {
         }
     }
 
-    /// The position after the lines of a page.
+    /// Returns the position just past the last line of `page`.
     fn end_of(&self, node: u64, page: &LogPage) -> u64 {
         match self.before.of(node) {
             0 if self.filter.is_file => page.file_bytes.unwrap_or(0) + 1,
@@ -174,14 +178,14 @@ impl ReadLogs {
 }
 
 impl MergedLog {
-    /// The servers that have answered, with their pages.
+    /// Returns the nodes that responded, with their pages.
     pub fn answers(&self) -> impl Iterator<Item = (&ServerLog, &LogPage)> {
         self.servers
             .iter()
             .filter_map(|server| Some((server, server.page.as_ref()?.as_ref().ok()?)))
     }
 
-    /// The servers that were asked in vain.
+    /// Returns the nodes that were queried but failed to respond.
     #[must_use]
     pub fn missing(&self) -> Vec<MissingLog> {
         let missing = self.servers.iter().filter_map(|server| {
@@ -196,7 +200,7 @@ impl MergedLog {
 }
 
 impl MissingLog {
-    /// A server whose log cannot be read because of this error.
+    /// Records that a node's log is unavailable because of `error`.
     #[must_use]
     pub fn of(server: &str, error: &OpsError) -> Self {
         Self {
@@ -209,7 +213,7 @@ impl MissingLog {
 impl Translatable for MissingLog {
     fn text(&self) -> Text {
         text!(
-            "the lines of {server} are missing: {reason}",
+            "log lines from {server} are missing: {reason}",
             server = self.server,
             reason = self.reason
         )
@@ -217,7 +221,7 @@ impl Translatable for MissingLog {
 }
 
 impl LogPositions {
-    /// Whether no node has a position.
+    /// Returns `true` if no node has a position.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -248,36 +252,36 @@ impl FromStr for LogPositions {
     }
 }
 
-/// Show the latest log lines that the servers have in memory, ordered by time.
+/// Show the most recent in-memory log lines from all nodes, ordered by time.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ListLogLines {
-    /// Name or node number of a server. Default: all servers.
+    /// Node name or ID. Defaults to all nodes.
     #[serde(default)]
     pub node: String,
-    /// Only newer lines: the `last` value of an earlier answer. The limit then applies to each server.
+    /// Only lines after this cursor, the `last` value from an earlier response. If set, the limit applies per node.
     #[serde(default)]
     pub after: String,
-    /// Only lines of this level, or more severe ones: error, warn, info, debug or trace.
+    /// Minimum severity: error, warn, info, debug or trace.
     pub level: Option<String>,
-    /// Only lines of this part of the server, such as `c2s`.
+    /// Only lines from this module, such as `c2s`.
     #[serde(default)]
     pub part: String,
-    /// Only lines with this text, in any case.
+    /// Only lines containing this text, ignoring case.
     #[serde(default)]
     pub text: String,
-    /// Maximum number of lines, the latest ones: 1 to 200. Default: 50.
+    /// Maximum number of recent lines, 1 to 200. Default: 50.
     pub limit: Option<u32>,
 }
 
-/// Log lines of the servers.
+/// Log lines merged from the queried nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = LogPage)]
 pub struct LatestLines {
     /// The lines, oldest first.
     pub lines: Vec<ServerLine>,
-    /// Value of `after` for the next request.
+    /// Cursor to pass as `after` in the next request.
     pub last: String,
-    /// The servers that did not answer.
+    /// Nodes that did not respond.
     pub missing: Vec<MissingLog>,
 }
 
@@ -321,7 +325,7 @@ mod tests {
     use super::*;
     use crate::server::LogLevel;
 
-    /// The answers of two servers whose lines have these times, and of a third that is silent.
+    /// Merges simulated responses from two nodes with lines at the given times, plus a third that is unreachable.
     fn read(request: &ReadLogs, times: [&[i64]; 2]) -> MergedLog {
         let page = |node: u64| {
             let Some(times) = times.get(usize::try_from(node).unwrap()) else {

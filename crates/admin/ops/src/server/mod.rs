@@ -1,4 +1,4 @@
-//! The running server: its state, its logs, its jobs, its warnings, its self-test, its database and its mail.
+//! Operations on the running server: status, logs, scheduled jobs, warnings, self-test, database and email.
 
 mod clock;
 mod database;

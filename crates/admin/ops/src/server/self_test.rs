@@ -1,5 +1,8 @@
-//! The self-test: the server connects to each host by its public name, and does what a user does. The crate `diagnostics` has
-//! the steps. Here are their results, which all servers read from the database, and the job.
+//! The self-test, an end-to-end check in which the server connects to each host by its public name and acts as a
+//! client.
+//!
+//! The steps are implemented in the `diagnostics` crate. This module schedules the test and stores its results in the
+//! database, where every node can read them.
 
 use std::time::Duration;
 
@@ -9,25 +12,24 @@ use storage::{Host, StorageError, StoredSelfTest};
 
 use crate::{operation::prelude::*, server::Finding};
 
-/// Time from the start to the first test, and from a failed test to the next one.
+/// Delay before the first test after startup, and before the next test after a failure.
 const TICK: Duration = Duration::from_mins(5);
-/// Pause before the job tries a failed host a second time. A failure that is over by then wakes nobody.
+/// Delay before the job retries a failed host, so that a transient failure does not raise an alert.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
-/// Hosts that are tested at the same time.
 const CONCURRENT_HOSTS: usize = 8;
 
-/// Settings of the self-test.
+/// Self-test properties.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SelfTestSettings {
-    /// Time between two self-tests, in which the server logs in to itself as a user would. It is five minutes at least. 0
-    /// turns the regular test and its warnings off.
-    #[property("self_test.interval_secs", "Self-test every", range = 0..=604_800)]
+    /// Interval between self-tests, in which the server logs in to itself as a user would. The effective minimum is
+    /// five minutes. 0 disables the scheduled test and its warnings.
+    #[property("self_test.interval_secs", "Self-test interval", range = 0..=604_800)]
     #[effects(none)]
     #[default(3600)]
     pub interval_secs: u32,
-    /// A proxy ends the TLS connections of chat clients, with a certificate of its own. The self-test then accepts every
-    /// trusted certificate for the host, and cannot notice an interception that has one.
-    #[property("self_test.expects_proxy", "A proxy ends TLS for chat clients")]
+    /// Enable this if a proxy terminates client TLS connections with its own certificate. The self-test then accepts
+    /// any trusted certificate for the host, so it cannot detect an interception that uses one.
+    #[property("self_test.expects_proxy", "A proxy terminates TLS for chat clients")]
     #[effects(none)]
     pub expects_proxy: bool,
 }
@@ -36,78 +38,78 @@ pub struct SelfTestSettings {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadSelfTest {}
 
-/// Test each host as a user would: connect by its public name, compare the certificate, log in, send a message, upload
-/// a file, and allocate a relay. The exit status is 1 if a step fails.
+/// Test each host as a user would: connect by its public name, verify the certificate, log in, send a message, upload a
+/// file, and allocate a TURN relay. The exit status is 1 if a step fails.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RunSelfTest {}
 
-/// The last results of the self-test.
+/// The most recent self-test results.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SelfTest {
-    /// Time of the latest test. None: there was none yet.
+    /// Time of the most recent test. Null if none has run yet.
     pub tested_at: Option<Timestamp>,
-    /// Failed if a step has failed. Otherwise passed, or skipped if no login could be tried.
+    /// Failed if any step failed, skipped if no login could be attempted, and passed otherwise.
     pub outcome: TestOutcome,
-    /// The message of the first step that has failed, with the node that ran it.
+    /// Message from the first failed step, including the node that ran it.
     #[schema(value_type = Option<String>)]
     pub failure: Option<Text>,
     /// The enabled hosts that were tested.
     pub hosts: Vec<HostTest>,
 }
 
-/// The last self-test of one host.
+/// The most recent self-test result for one host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostTest {
     /// Domain of the host.
     pub host: String,
-    /// Name of the node that ran the test. None if version 0.1.0 stored the result.
+    /// Name of the node that ran the test. Null if version 0.1.0 stored the result.
     pub node: Option<String>,
-    /// End of the test.
+    /// When the test finished.
     pub tested_at: Timestamp,
-    /// The steps, in their order. There is one for each way to connect, and for each relay.
+    /// Steps in execution order, with one for each connection method and each relay.
     pub steps: Vec<SelfTestStep>,
 }
 
-/// A step of the self-test.
-// Stored in the database. A result that a server cannot read counts as missing.
+/// The result of one self-test step.
+// Stored in the database. A node treats a result that it cannot decode as missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SelfTestStep {
-    /// Kind of the step.
+    /// Step type.
     pub step: StepKind,
-    /// Its outcome.
+    /// Whether the step passed, failed or was skipped.
     pub outcome: TestOutcome,
-    /// Whether users notice its failure, as far as the server can tell.
+    /// Whether a failure of this step is likely to affect users.
     pub is_serious: bool,
-    /// Its duration, in milliseconds.
+    /// Duration in milliseconds.
     pub millis: u64,
-    /// What it has found, or why it was skipped.
+    /// Description of the result, or the reason the step was skipped.
     #[schema(value_type = String)]
     pub message: Text,
-    /// What to do.
+    /// Suggested fix, if any.
     #[schema(value_type = Option<String>)]
     pub advice: Option<Text>,
 }
 
-/// Kind of a step of the self-test.
+/// The type of a self-test step.
 // Stored in the database: append, never reorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepKind {
-    /// Finds the server in DNS, and connects.
+    /// Resolves the server in DNS and connects.
     Connection,
-    /// Compares the certificate with those of the servers.
+    /// Checks that the presented certificate is one that the nodes use.
     Certificate,
-    /// Logs in, and binds a resource.
+    /// Logs in and binds a resource.
     Login,
-    /// Sends a message, and receives it.
+    /// Sends a message and receives it back.
     Message,
-    /// Asks for the addresses of a file (XEP-0363).
+    /// Requests an upload slot (XEP-0363).
     UploadSlot,
     /// Uploads the file.
     Upload,
-    /// Downloads the file, and compares it.
+    /// Downloads the file and verifies its contents.
     Download,
-    /// Asks for the relays for calls (XEP-0215).
+    /// Requests relay credentials for calls (XEP-0215).
     RelayCredentials,
     /// Allocates a relay (TURN).
     Relay,
@@ -118,11 +120,11 @@ pub enum StepKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TestOutcome {
-    /// It works.
+    /// The check succeeded.
     Passed,
-    /// It does not work.
+    /// The check found a problem.
     Failed,
-    /// It was not tried.
+    /// The check was not attempted.
     Skipped,
 }
 
@@ -147,7 +149,7 @@ impl Command for ReadSelfTest {
 impl Operation for RunSelfTest {
     const NAME: &str = "self-test.run";
     const ROUTE: Route = Route::post("/self-test");
-    // It replaces the last result, which may be the only sign of an interception.
+    // Restricted to owners because a run overwrites the last result, which may be the only evidence of an interception.
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SelfTest;
@@ -172,10 +174,10 @@ impl Command for RunSelfTest {
 }
 
 impl Services {
-    /// Reads the last results of the self-test, with one small query.
+    /// Reads the most recent self-test results with a single cheap query.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn last_self_test(&self) -> Result<SelfTest, OpsError> {
         let stored = self.storage.self_tests().list().await?;
@@ -200,7 +202,8 @@ impl SelfTest {
         }
     }
 
-    /// Whether a step has failed that users notice. Behind NAT, a server may not reach itself although they do.
+    /// Returns whether any failure affects users. Not all do: behind NAT, a server may be unable to reach itself even
+    /// though users can.
     #[must_use]
     pub fn has_serious_failure(&self) -> bool {
         let mut steps = self.hosts.iter().flat_map(|host| &host.steps);
@@ -227,19 +230,20 @@ impl SelfTest {
                 lines.extend(step.advice.iter().map(|advice| format!("{:38}{advice}", "")));
             }
         }
+
         let printout: Printout = lines.into_iter().collect();
         printout
             .with_note(
                 self.hosts
                     .is_empty()
-                    .then_some("there was no self-test yet: run hearth self-test"),
+                    .then_some("no self-test has run yet: run hearth self-test"),
             )
-            .with_failure(self.failure.is_some().then_some("the self-test has failed"))
+            .with_failure(self.failure.is_some().then_some("the self-test failed"))
     }
 }
 
 impl HostTest {
-    /// A warning for each failed step.
+    /// Returns a warning for each failed step.
     pub fn findings(&self) -> impl Iterator<Item = Finding> {
         self.steps.iter().filter(|step| step.has_failed()).map(|step| Finding {
             severity: step.severity(),
@@ -258,7 +262,7 @@ impl HostTest {
     }
 
     fn read(stored: StoredSelfTest) -> Option<Self> {
-        // COMPAT(Hearth, 0.1.0): it stores only the steps, and ignores the node name that follows them.
+        // COMPAT(Hearth, 0.1.0): that version stores only the steps, and ignores the node name that follows them.
         let (steps, rest) = postcard::take_from_bytes(&stored.steps).ok()?;
         Some(Self {
             steps,
@@ -270,13 +274,13 @@ impl HostTest {
 }
 
 impl SelfTestStep {
-    /// Whether the step has failed.
+    /// Returns whether the step ran and failed.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.outcome == TestOutcome::Failed
     }
 
-    /// `good`, `warn` or `bad`; empty if the step was skipped.
+    /// Returns `good`, `warn` or `bad`, or an empty string if the step was skipped.
     #[must_use]
     pub fn severity(&self) -> &'static str {
         match self.outcome {
@@ -289,7 +293,7 @@ impl SelfTestStep {
 }
 
 impl StepKind {
-    /// All kinds, in their order.
+    /// All step types, in execution order.
     pub const ALL: [Self; 9] = [
         Self::Connection,
         Self::Certificate,
@@ -302,7 +306,7 @@ impl StepKind {
         Self::Relay,
     ];
 
-    /// Name for people.
+    /// Returns the step's display name.
     #[must_use]
     pub fn label(self) -> StaticText {
         match self {
@@ -328,7 +332,7 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
 async fn run_if_due(cx: Arc<Services>) -> Outcome {
     let settings: SelfTestSettings = cx.properties.values().await?.read();
     let last = cx.last_self_test().await?;
-    // Without the half tick, each test would be one tick late.
+    // Subtract half a tick, or every test would run one tick late.
     let interval = Duration::from_secs(settings.interval_secs.into()).saturating_sub(TICK / 2);
     let is_due = last.failure.is_some() || last.tested_at.is_none_or(|at| at + interval <= cx.now());
     if settings.interval_secs == 0 || !is_due {
@@ -338,7 +342,7 @@ async fn run_if_due(cx: Arc<Services>) -> Outcome {
     Ok(Done::quietly().again_in(TICK))
 }
 
-/// Tests all enabled hosts, and stores the results. With a `retry_delay`, a host that fails gets a second try.
+/// Tests all enabled hosts and stores the results. If `retry_delay` is set, a newly failing host is retried once.
 async fn test_hosts(cx: &Services, retry_delay: Option<Duration>) -> Result<(), OpsError> {
     let _running = cx.server.self_test_lock.lock().await;
     let (hosts, last) = (cx.storage.hosts().list().await?, cx.last_self_test().await?);
@@ -359,24 +363,30 @@ async fn test_host(
 ) -> Result<(), OpsError> {
     let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NoServer);
     let mut steps = test()?.await;
-    // An interception may take only some connections, so a foreign certificate counts at once.
+
+    // An interception may affect only some connections, so report an unexpected certificate without retrying.
     let is_intercepted = steps
         .iter()
         .any(|it| it.has_failed() && it.step == StepKind::Certificate);
     let is_new_failure = steps.iter().any(SelfTestStep::has_failed) && !before.iter().any(SelfTestStep::has_failed);
-    if let Some(delay) = retry_delay.filter(|_| is_new_failure && !is_intercepted) {
+    if let Some(delay) = retry_delay
+        && is_new_failure
+        && !is_intercepted
+    {
         tokio::time::sleep(delay).await;
         steps = test()?.await;
     }
+
     for step in steps.iter_mut().filter(|step| step.has_failed()) {
         // NAT may explain a step that has never worked, but not one that has stopped working.
         let mut earlier = before.iter().filter(|it| it.step == step.step).peekable();
         step.is_serious |=
             earlier.peek().is_some() && earlier.all(|it| it.outcome == TestOutcome::Passed || it.is_serious);
     }
-    let encoded = postcard::to_allocvec(&(steps, cx.node_name())).expect("numbers and texts can always be serialized");
+
+    let encoded = postcard::to_allocvec(&(steps, cx.node_name())).expect("numbers and strings always serialize");
     match cx.storage.self_tests().put(host.id, &encoded).await {
-        // The host was deleted meanwhile.
+        // A conflict means that the host was deleted during the test.
         Ok(()) | Err(StorageError::Conflict(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }

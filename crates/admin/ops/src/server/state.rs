@@ -1,4 +1,4 @@
-//! State of the running server.
+//! Status of the running node, and the interface through which operations query it.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -13,68 +13,68 @@ use crate::{Role, access::ConsoleSettings, certificates::Expiry, operation::prel
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ShowServer {}
 
-/// The server that handles the request.
+/// Status of the node that handled the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Server {
-    /// Its version.
+    /// Hearth version.
     pub version: String,
-    /// Its name in the cluster.
+    /// Node name.
     pub node: String,
     /// Process ID.
     pub pid: u32,
     /// Start time.
     pub started_at: Timestamp,
-    /// The database: sqlite, postgres or mysql.
+    /// Database type: sqlite, postgres or mysql.
     pub database: String,
-    /// The hosts that the token may access.
+    /// Hosts that the token can access.
     pub hosts: Vec<String>,
     /// The open listeners.
     pub listeners: Vec<Listener>,
-    /// TLS certificates of those hosts.
+    /// TLS certificates for those hosts.
     pub certificates: Vec<Certificate>,
-    /// Reasons why a load balancer should send it no clients. Empty: it is ready.
+    /// Reasons a load balancer should not route clients to this node. Empty if it is ready.
     pub not_ready: Vec<NotReady>,
 }
 
 /// An open listener.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Listener {
-    /// Kind of clients.
+    /// The kind of client that the listener serves.
     #[schema(value_type = String)]
     pub purpose: Text,
-    /// Protocol.
+    /// Protocol that the listener speaks.
     #[schema(value_type = String)]
     pub protocol: Text,
-    /// Address and port.
+    /// IP address and port.
     pub address: String,
-    /// Whether XMPP clients connect to it.
+    /// Whether the listener accepts XMPP client connections.
     #[serde(skip)]
     pub is_for_clients: bool,
 }
 
-/// A certificate.
+/// Summary of a TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Certificate {
-    /// Domains that it is valid for.
+    /// Domains that the certificate is valid for.
     pub names: Vec<String>,
-    /// Start of validity.
+    /// Start of the validity period.
     pub not_before: Timestamp,
-    /// End of validity.
+    /// End of the validity period.
     pub not_after: Timestamp,
-    /// Whether it is self-signed. Clients do not trust such a certificate by themselves.
+    /// Whether the certificate is self-signed, and therefore not trusted by clients by default.
     #[serde(rename = "self_signed")]
     pub is_self_signed: bool,
-    /// Whether the server has got it by ACME.
+    /// Whether the certificate was obtained through ACME.
     #[serde(skip)]
     pub is_ordered: bool,
 }
 
-/// A reason why the server is not ready.
+/// A failed readiness check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotReady {
-    /// The part that is not working.
+    /// Subsystem that is not ready.
     pub part: String,
-    /// Reason.
+    /// Description of the problem.
     pub reason: String,
 }
 
@@ -99,51 +99,51 @@ impl Operation for ShowServer {
 }
 
 impl Certificate {
-    /// Times from which its end is a problem.
+    /// Returns the certificate's expiry warning thresholds.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
         Expiry::of(self.not_before, self.not_after, self.is_ordered)
     }
 
-    /// Whether the certificate is valid for this domain, given in ASCII.
+    /// Returns whether the certificate is valid for `domain`, which must be in ASCII form.
     #[must_use]
     pub fn covers(&self, domain: &str) -> bool {
         self.names.iter().any(|name| covers(name, domain))
     }
 }
 
-/// This server, and the names and networks by which administrators reach it.
+/// A handle to this node, including the hostnames and networks through which administrators may reach it.
 #[derive(Clone)]
 pub struct ThisServer {
     storage: Storage,
     /// The running process.
     pub live: Arc<dyn ServerLive>,
     pub(super) settings: Arc<ArcSwap<ConsoleSettings>>,
-    /// Locked while this server runs the self-test.
+    /// Held while this node runs the self-test.
     pub(super) self_test_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Functions of the running process.
+/// Access to the running server process.
 pub trait ServerLive: Send + Sync {
-    /// Present state.
+    /// Returns the node's current status.
     fn info(&self) -> Server;
 
-    /// Results of the last health checks; does not start new ones.
+    /// Returns the latest health check results without running new checks.
     fn health_warnings(&self) -> HealthWarnings;
 
-    /// Starts the health checks again, on all members of the cluster. Does not wait for them.
+    /// Triggers new health checks on every node, without waiting for them.
     fn check_again(&self);
 
-    /// Names of the server: of the machine, of the node, and in its certificates.
+    /// Returns this node's known names: its hostname, its node name and the names in its certificates.
     fn names(&self) -> Vec<String>;
 
-    /// Tests a host as a client would, and returns the steps. `None` if no server runs.
+    /// Tests a host as a client would and returns the step results. Returns `None` if the server is not running.
     fn test_host<'a>(&'a self, _domain: &'a str) -> Option<BoxFuture<'a, Vec<SelfTestStep>>> {
         None
     }
 }
 
-/// The server for a command that runs without one.
+/// Stub implementation for processes that are not running the server.
 pub struct NoServer;
 
 impl ServerLive for NoServer {
@@ -178,19 +178,19 @@ impl ServerLive for NoServer {
 /// Results of the last health checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HealthWarnings {
-    /// Time of the checks; none: no checks yet.
+    /// When the checks last ran, or `None` if they have not run yet.
     pub looked_at: Option<Timestamp>,
     /// Whether new checks are in progress.
     pub is_checking: bool,
-    /// All results, good and bad, each with the name of the server that has found it. In a cluster, the problems of the
-    /// other members are among them.
+    /// All results, both good and bad, each with the name of the node that reported it. Includes problems reported by
+    /// peers.
     pub findings: Vec<(String, Finding)>,
     /// Findings that belong to no particular node.
     pub cluster_wide: Vec<Finding>,
 }
 
 impl ThisServer {
-    /// The server with this database and these settings of its console.
+    /// Creates the handle. `settings` may be updated at runtime.
     #[must_use]
     pub fn new(storage: Storage, live: Arc<dyn ServerLive>, settings: Arc<ArcSwap<ConsoleSettings>>) -> Self {
         Self {
@@ -201,12 +201,13 @@ impl ThisServer {
         }
     }
 
-    /// Whether a `Host` header, without its port, names this server's console. An attacker can point a domain of their
-    /// own at this server (DNS rebinding) and read its answers from a page there. So only known names are accepted. IP
-    /// addresses are safe: nobody can redirect them.
+    /// Returns whether a `Host` header value, without its port, is a known name for this console.
+    ///
+    /// This prevents DNS rebinding, in which an attacker points their own domain at this server to read its responses
+    /// from their page. IP addresses cannot be rebound, so they are always accepted.
     ///
     /// # Errors
-    /// If the database fails.
+    /// Fails on a database error.
     #[crate::boxed]
     pub async fn is_named(&self, host: &str) -> Result<bool, OpsError> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
@@ -217,6 +218,7 @@ impl ThisServer {
         if is_address || host == "localhost" || host.ends_with(".localhost") {
             return Ok(true);
         }
+
         let settings = self.settings.load();
         let mut known = settings
             .hosts
@@ -230,9 +232,9 @@ impl ThisServer {
     }
 }
 
-/// Whether a name, or a wildcard name as in certificates, covers this host.
+/// Returns whether a certificate name, which may be a wildcard, matches `host`.
 pub fn covers(name: &str, host: &str) -> bool {
-    // RFC 9525 §6.3: a wildcard stands for exactly one whole label.
+    // RFC 9525 §6.3: a wildcard matches exactly one whole label.
     match name.strip_prefix("*.") {
         Some(domain) => host
             .split_once('.')

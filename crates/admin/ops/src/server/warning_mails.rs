@@ -1,20 +1,22 @@
-//! Mails about serious warnings, to the addresses in `mail.warning_recipients`.
+//! Emails serious warnings to the addresses in `mail.warning_recipients`.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use transport::mail::Mailer;
 
-/// Maximum size of the warnings that wait for the mail server. The console has those that are left out.
+/// Maximum size of the queued warnings. Any overflow is dropped from the email but remains visible in the console.
 const WAITING_BYTES_MAX: usize = 64 * 1024;
-/// Delay before the first repetition. It doubles each time: a mail server that answers too late delivers each of them.
+/// Initial retry delay. Retries back off exponentially, because a mail server that times out may still deliver every
+/// attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// Warnings that wait for the mail server.
+/// Queues warnings until the mail server accepts them.
 pub(crate) struct WarningMails {
     mail: Mailer,
     waiting: String,
+    /// Earliest time for the next attempt.
     send_at: Instant,
     retry_delay: Duration,
 }
@@ -29,20 +31,20 @@ impl WarningMails {
         }
     }
 
-    /// Whether somebody gets these mails.
+    /// Returns whether a mail server and at least one recipient are configured.
     pub(crate) fn has_recipients(&self) -> bool {
         let settings = self.mail.settings();
         !settings.server.is_empty() && !settings.warn.is_empty()
     }
 
-    /// Adds warnings to the next mail.
+    /// Queues warnings for the next email.
     pub(crate) fn add(&mut self, warnings: &str) {
         if self.has_recipients() && self.waiting.len() + warnings.len() <= WAITING_BYTES_MAX {
             self.waiting.push_str(warnings);
         }
     }
 
-    /// Sends the waiting warnings. They go on waiting if the mail server does not take them.
+    /// Sends the queued warnings. On failure, they stay queued for a retry.
     pub(crate) async fn send(&mut self) {
         if !self.has_recipients() {
             self.waiting.clear();
@@ -50,8 +52,9 @@ impl WarningMails {
         if self.waiting.is_empty() || Instant::now() < self.send_at {
             return;
         }
+
         let text = format!(
-            "{}The console shows all warnings. The setting mail.warning_recipients has the addresses.\n",
+            "{}See the console for all warnings. Recipients are set in the mail.warning_recipients property.\n",
             self.waiting
         );
         match self
@@ -65,7 +68,7 @@ impl WarningMails {
             }
             Err(error) => {
                 let minutes = self.retry_delay.as_secs() / 60;
-                tracing::warn!(%error, "could not send warnings by mail; retrying in {minutes} min");
+                tracing::warn!(%error, "failed to email warnings; retrying in {minutes} min");
                 self.send_at = Instant::now() + self.retry_delay;
                 self.retry_delay = (self.retry_delay * 2).min(RETRY_DELAY_MAX);
             }

@@ -1,4 +1,4 @@
-//! Chat messages and mails about serious warnings, for administrators who do not look at the console.
+//! Notifies administrators of serious warnings by chat message and email, so that they need not watch the console.
 
 use base::jobs::Outcome;
 use tokio::sync::Mutex;
@@ -6,8 +6,8 @@ use tokio::sync::Mutex;
 use super::{ReadWarnings, warning_mails::WarningMails};
 use crate::{access::ListAdministrators, operation::prelude::*, server::Finding};
 
-/// End of each chat message.
-const ABOUT: &str = "The console shows all warnings. The setting console.warning_messages turns these messages off.";
+/// Appended to every chat notification.
+const ABOUT: &str = "See the console for all warnings. To stop these messages, disable console.warning_messages.";
 
 pub(super) fn job(services: &Arc<Services>) -> Job {
     let mails = Arc::new(Mutex::new(WarningMails::new(services.mailer.clone())));
@@ -22,12 +22,14 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
 
 async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Outcome {
     let (recipients, mut mails) = (recipients(&cx).await?, mails.lock().await);
-    // Without any recipient, the warnings stay new for the first administrator.
+    // With no recipients, leave the warnings unreported so that the first administrator still receives them.
     if !recipients.is_empty() || mails.has_recipients() {
         let new = cx.take_new_warnings(&Actor::server()).await?;
         let text = warnings_text(new.iter().map(|warning| warning.describe(&time_text)));
-        for recipient in recipients.iter().filter(|_| !new.is_empty()) {
-            cx.tell(recipient, &format!("{text}{ABOUT}")).await;
+        if !new.is_empty() {
+            for recipient in &recipients {
+                cx.tell(recipient, &format!("{text}{ABOUT}")).await;
+            }
         }
         mails.add(&text);
     }
@@ -35,7 +37,7 @@ async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Out
     Ok(Done::quietly())
 }
 
-/// Administrators who get chat messages.
+/// Returns the JIDs of the administrators to notify by chat message.
 async fn recipients(cx: &Services) -> Result<Vec<String>, OpsError> {
     if !cx.server.settings.load().sends_warnings {
         return Ok(Vec::new());
@@ -49,7 +51,7 @@ async fn recipients(cx: &Services) -> Result<Vec<String>, OpsError> {
     Ok(readers.map(|it| it.jid).collect())
 }
 
-/// The warnings, each with advice.
+/// Formats the warnings and their advice as plain text.
 fn warnings_text(warnings: impl Iterator<Item = Finding>) -> String {
     let lines = warnings.map(|warning| {
         let advice = warning.advice.map(|advice| format!("What to do: {advice}\n"));

@@ -1,5 +1,6 @@
-//! Warnings for administrators: servers that have failed or are slow, and problems that the health checks found on any
-//! member of the cluster. Each administrator can dismiss a warning. It comes back when it changes.
+//! Warnings for administrators: failed or slow nodes, and problems found by any node's health checks.
+//!
+//! Each administrator can dismiss a warning for themselves. It reappears if its text changes.
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
@@ -14,31 +15,31 @@ use crate::{
     server::{Finding, HealthWarnings},
 };
 
-/// Topic of the warning that a server is not ready because of its encryption key.
+/// Topic of the warning raised when an encryption key problem keeps a node from becoming ready.
 pub const KEY_TOPIC: StaticText = StaticText("encryption key");
 
-/// All warnings at one moment.
+/// A snapshot of all current warnings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WarningList {
-    /// Time of the last health checks; none: no checks yet.
+    /// When the health checks last ran, or `None` if they have not run yet.
     pub checked_at: Option<Timestamp>,
     /// Whether new checks are in progress.
     pub is_checking: bool,
-    /// The warnings, worst first.
+    /// Warnings, most severe first.
     pub warnings: Vec<Warning>,
 }
 
-/// A warning.
+/// One problem, merged across all nodes that reported it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Hash of its text: a changed warning has another one. It does not depend on the servers that have found it.
+    /// Hash of the warning's text. It changes with the text, but not with the set of reporting nodes.
     pub id: String,
-    /// Whether the actor has dismissed it.
+    /// Whether the actor has dismissed the warning.
     pub is_dismissed: bool,
-    /// Names of the servers that it is about, sorted. Empty for a cluster-wide warning.
+    /// Sorted names of the affected nodes. Empty for a cluster-wide warning.
     pub servers: Vec<String>,
     cause: Cause,
-    /// Outside of a cluster, a finding needs no name of a server.
+    /// Whether to name the affected nodes, which is unnecessary on a standalone node.
     is_in_cluster: bool,
 }
 
@@ -49,7 +50,7 @@ enum Cause {
     Finding(Finding),
 }
 
-/// Read all warnings. Those that the actor has dismissed are marked.
+/// Read all warnings, marking those that the actor has dismissed.
 #[derive(Debug, Default)]
 pub struct ReadWarnings;
 
@@ -69,38 +70,38 @@ impl Operation for ReadWarnings {
     }
 }
 
-/// List failed servers, and problems that the running servers of the cluster have found. `hearth check` needs no
-/// running server.
+/// List failed nodes and the problems that running nodes have detected. If the server is not running, use
+/// `hearth check`.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListWarnings {}
 
-/// All warnings, worst first.
+/// All current warnings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = WarningList)]
 pub struct DescribedWarnings {
-    /// The warnings.
+    /// Warnings, most severe first.
     pub warnings: Vec<DescribedWarning>,
-    /// Time of the last health checks. None: the first ones are still running.
+    /// When the health checks last ran. Null while the first checks are still in progress.
     pub checked_at: Option<Timestamp>,
     /// Whether new checks are running.
     pub is_checking: bool,
 }
 
-/// A warning.
+/// A problem that needs an administrator's attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Warning)]
 pub struct DescribedWarning {
-    /// ID. A warning that changes gets a new one.
+    /// Warning ID. It changes whenever the warning does.
     pub id: String,
-    /// Urgency.
+    /// Severity of the problem.
     pub severity: Severity,
-    /// Subject.
+    /// The affected node or subsystem.
     pub subject: String,
-    /// The problem.
+    /// Description of the problem.
     pub message: String,
-    /// Advice.
+    /// Suggested fix, if any.
     pub advice: Option<String>,
-    /// Whether the administrator that the token acts for has dismissed it.
+    /// Whether the token's owner has dismissed the warning.
     pub is_dismissed: bool,
 }
 
@@ -160,7 +161,7 @@ impl Command for ListWarnings {
     }
 }
 
-/// Let the running servers check DNS and certificates again. Their results are in the list within seconds.
+/// Rerun the DNS and certificate checks on all nodes. Results appear in the warning list within seconds.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CheckAgain {}
 
@@ -185,11 +186,11 @@ impl Command for CheckAgain {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, (): &()) -> Printout {
-        "the checks have started; their results are in the list within seconds".into()
+        "checks started; results will appear in the warning list within seconds".into()
     }
 }
 
-/// Hide a warning in the console of the administrator that the token acts for, until it changes.
+/// Hide a warning from the token owner's console until the warning changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DismissWarning {
     /// ID of the warning.
@@ -213,7 +214,7 @@ impl Operation for DismissWarning {
     }
 }
 
-/// Show a dismissed warning again.
+/// Restore a dismissed warning.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct RestoreWarning {
     /// ID of the warning.
@@ -246,9 +247,9 @@ async fn entry(cx: Call<'_>, id: &str) -> Entry {
     Entry::of(find(cx, id).await.as_ref().map_or_else(|| id.to_owned(), Warning::text))
 }
 
-/// The account for which the actor dismisses or restores a warning.
+/// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
 async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
-    // A token changes what the administrator sees that it acts for.
+    // A token changes what its owner sees, so it needs write access.
     if matches!(cx.actor, Actor::Token { .. }) {
         cx.actor.require(Needs::Owner)?;
     }
@@ -257,12 +258,12 @@ async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError
     match find(cx, id).await {
         Some(_) => Ok(account),
         None => Err(OpsError::Refused(text!(
-            "this warning has changed, or its cause is gone"
+            "this warning has changed or been resolved"
         ))),
     }
 }
 
-/// Account of the actor. None for users of this machine.
+/// Returns the actor's account, or `None` for a local user.
 async fn account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
     let (Actor::Account { jid, .. } | Actor::Token { jid, .. }) = cx.actor else {
         return Ok(None);
@@ -272,10 +273,10 @@ async fn account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
 }
 
 impl Services {
-    /// Returns the serious warnings that are new. They are new only once, on whatever server this is called.
+    /// Returns serious warnings that have not been reported yet. Each is returned only once across the cluster.
     ///
     /// # Errors
-    /// If the actor may not see the whole server, or the database fails.
+    /// Fails if the actor lacks server-wide read access, or on a database error.
     #[crate::boxed]
     pub async fn take_new_warnings(&self, actor: &Actor) -> Result<Vec<Warning>, OpsError> {
         let mut warnings = self.call(actor, ReadWarnings).await?.warnings;
@@ -288,8 +289,9 @@ impl Services {
 }
 
 impl WarningList {
-    /// The warnings for this state of the cluster and these results. `dismissed` has IDs of warnings. A problem that
-    /// several servers have found is one warning.
+    /// Builds the list from the cluster summary and health check results, merging problems reported by several nodes.
+    ///
+    /// `dismissed` holds the IDs of dismissed warnings.
     #[must_use]
     pub fn of(summary: ClusterSummary, health: HealthWarnings, dismissed: &[String]) -> Self {
         let failed = summary
@@ -302,6 +304,7 @@ impl WarningList {
             .into_iter()
             .filter(|(_, found)| found.severity != "good");
         let problems = problems.map(|(server, found)| (server, Cause::Finding(found)));
+
         let mut warnings: Vec<Warning> = Vec::new();
         for (server, cause) in failed.chain(slow).chain(problems) {
             let index = warnings.iter().position(|warning| warning.cause == cause);
@@ -322,6 +325,7 @@ impl WarningList {
                 warnings.push(Warning::of(cause, dismissed));
             }
         }
+
         warnings.sort_by_key(|warning| !warning.is_serious());
         Self {
             checked_at: health.looked_at,
@@ -345,7 +349,7 @@ impl Warning {
         warning
     }
 
-    /// The warning in English, with its severity.
+    /// Returns the untranslated text, including severity, from which the ID is derived.
     fn text(&self) -> String {
         let Finding {
             severity,
@@ -356,7 +360,7 @@ impl Warning {
         format!("{severity}: {subject}: {message}")
     }
 
-    /// Whether it is an error. Administrators get a message about those.
+    /// Returns whether this is an error-level warning, which administrators are notified about.
     #[must_use]
     pub fn is_serious(&self) -> bool {
         match &self.cause {
@@ -366,7 +370,7 @@ impl Warning {
         }
     }
 
-    /// Its subject without any name, in English and in lower case: `server`, `certificate`, `backup`, …
+    /// Returns the lowercase English category, without any node name, such as `server`, `certificate` or `backup`.
     #[must_use]
     pub fn topic(&self) -> String {
         match &self.cause {
@@ -375,7 +379,7 @@ impl Warning {
         }
     }
 
-    /// Describes the warning; `time` formats times. In a cluster, the subject names the servers.
+    /// Renders the warning, using `time` to format timestamps. In a cluster, the subject names the affected nodes.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
         let mut finding = self.describe_cause(time);
@@ -392,7 +396,7 @@ impl Warning {
             Cause::Slow(server) => {
                 return Finding {
                     severity: "warn",
-                    subject: text!("server {name}", name = &server.name),
+                    subject: text!("node {name}", name = &server.name),
                     message: server.message(&time(server.slowness.since)),
                     advice: Some(server.advice()),
                 };
@@ -402,24 +406,24 @@ impl Warning {
         let name = &server.name;
         Finding {
             severity: "bad",
-            subject: text!("server {name}"),
+            subject: text!("node {name}"),
             message: match server.silent_since {
-                Some(since) => text!("silent since {since}", since = time(since)),
-                None => text!("cut off from the cluster and not serving clients"),
+                Some(since) => text!("no heartbeat since {since}", since = time(since)),
+                None => text!("partitioned from the cluster and not serving clients"),
             },
             advice: Some(match server.silent_since {
                 Some(_) => {
                     text!(
-                        "restart the server; if it is gone for good, remove it from the list (hearth cluster \
+                        "restart the node; if it is permanently gone, remove it from the list (hearth cluster \
                          remove)"
                     )
                 }
-                None => text!("check the server's connections to the database and to the other servers"),
+                None => text!("check the node's connections to the database and to its peers"),
             }),
         }
     }
 
-    /// Name for links to the server that the warning is about, as [`crate::cluster::Node::link_name`].
+    /// Returns the [`crate::cluster::Node::link_name`] of the failed or slow node, if the warning is about one.
     #[must_use]
     pub fn server(&self) -> Option<&str> {
         match &self.cause {

@@ -1,4 +1,4 @@
-//! Announcements: messages to all sessions of the cluster, a host, a node, or some accounts.
+//! Announcements: messages broadcast to online sessions, optionally limited to a host, a node or a list of accounts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,36 +9,36 @@ use router::{Delivery, Router, Session};
 use super::Silent;
 use crate::{cluster::NodeNames, operation::prelude::*};
 
-/// Upper limit for the text in characters.
+/// Maximum length of the body, in characters.
 pub const ANNOUNCEMENT_CHARS_MAX: usize = 8_000;
-/// Upper limit for the subject in characters.
+/// Maximum length of the subject, in characters.
 pub const SUBJECT_CHARS_MAX: usize = 200;
-/// Upper limit for accounts in one announcement.
+/// Maximum number of recipient accounts that one announcement can list.
 pub const ANNOUNCED_ACCOUNTS_MAX: usize = 200;
-/// Sessions served in one step, and the pause after it: 10,000 sessions take half a second.
+/// Delivery is paced in batches with a pause after each, so that 10,000 sessions take half a second.
 const SESSIONS_PER_STEP: usize = 200;
 const STEP_DELAY: Duration = Duration::from_millis(10);
 
-/// Send a message to everybody who is online, or to some of them. The property greetings.message_of_the_day reaches the
-/// others, too.
+/// Broadcast a message to all online users, or to a subset. To reach offline users as well, set the
+/// greetings.message_of_the_day property.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct Announce {
-    /// The message.
+    /// Message body.
     pub text: String,
-    /// Only to users of this host.
+    /// Send only to users on this host.
     #[arg(long, conflicts_with_all = ["node", "accounts"])]
     pub host: Option<String>,
-    /// Only to users on the server with this number, as in `cluster nodes`.
+    /// Send only to users on the node with this ID, as shown by `cluster nodes`.
     #[arg(long, conflicts_with = "accounts")]
     pub node: Option<u64>,
-    /// Only to these accounts. For the command, repeat the option for more.
+    /// Send only to these accounts. In the CLI, repeat the option for each account.
     #[arg(long = "account", value_name = "ACCOUNT")]
     pub accounts: Option<Vec<String>>,
     /// Subject of the message.
     #[serde(default)]
     #[arg(long, default_value = "")]
     pub subject: String,
-    /// Let clients keep the message. Otherwise it is a headline, which they show once.
+    /// Send a normal message, which clients keep, instead of a headline, which they show once.
     #[serde(default)]
     #[arg(long)]
     pub keep: bool,
@@ -47,9 +47,9 @@ pub struct Announce {
 /// Result of an announcement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Announced {
-    /// Number of sessions that received it.
+    /// Number of sessions that received the announcement.
     pub sessions: u64,
-    /// Servers that did not answer. Their sessions are not counted.
+    /// Nodes that did not respond. Their sessions are not counted.
     pub silent: Vec<Silent>,
     /// Names for the node IDs in this result.
     #[serde(default)]
@@ -97,7 +97,7 @@ impl Command for Announce {
     fn print(&self, reached: &Announced) -> Printout {
         let silent = reached.silent.iter().map(|server| {
             format!(
-                "node {} does not answer: {}",
+                "node {} is not responding: {}",
                 reached.node_names.of(server.node),
                 server.reason
             )
@@ -134,13 +134,13 @@ impl Announce {
 /// An announcement. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
-    /// Recipients.
+    /// The sessions to deliver to.
     pub audience: Audience,
-    /// Message type: headline, which clients show once and do not store, or normal.
+    /// Whether to send a headline, which clients show once and do not store, rather than a normal message.
     pub is_headline: bool,
-    /// Subject; empty: none.
+    /// Message subject. Omitted if empty.
     pub subject: String,
-    /// Text.
+    /// Message body.
     pub body: String,
 }
 
@@ -151,7 +151,7 @@ pub enum Audience {
     /// All sessions.
     #[default]
     Everybody,
-    /// Sessions of a host.
+    /// Sessions on this host.
     Host(String),
     /// Sessions on the node with this ID.
     Server(u64),
@@ -170,31 +170,32 @@ fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> 
     }
 }
 
-/// Checks an announcement and normalises its line ends.
+/// Validates an announcement and normalizes its line endings.
 fn checked(announcement: Announcement) -> Result<Announcement, OpsError> {
     let unusable = |why| Err(OpsError::Field(why));
     let is_control = |text: &str| {
         text.chars()
             .any(|character| character.is_control() && !matches!(character, '\n' | '\t'))
     };
+
     let body = announcement.body.replace("\r\n", "\n");
     if body.trim().is_empty() {
         return unusable(text!("the text must not be empty"));
     }
     if body.chars().count() > ANNOUNCEMENT_CHARS_MAX {
         return unusable(text!(
-            "the text has more than {max} characters",
+            "the text must be at most {max} characters long",
             max = ANNOUNCEMENT_CHARS_MAX
         ));
     }
     if announcement.subject.chars().count() > SUBJECT_CHARS_MAX {
         return unusable(text!(
-            "the subject has more than {max} characters",
+            "the subject must be at most {max} characters long",
             max = SUBJECT_CHARS_MAX
         ));
     }
     if is_control(&body) || is_control(&announcement.subject) {
-        return unusable(text!("the text has characters that are not allowed in a message"));
+        return unusable(text!("the text contains characters that are not allowed in a message"));
     }
     if let Audience::Accounts(accounts) = &announcement.audience {
         if accounts.is_empty() {
@@ -202,7 +203,7 @@ fn checked(announcement: Announcement) -> Result<Announcement, OpsError> {
         }
         if accounts.len() > ANNOUNCED_ACCOUNTS_MAX {
             return unusable(text!(
-                "there are more than {max} accounts",
+                "at most {max} accounts are allowed",
                 max = ANNOUNCED_ACCOUNTS_MAX
             ));
         }
@@ -217,13 +218,13 @@ fn bare_jid(account: &str) -> Result<Jid, OpsError> {
         .filter(|jid| jid.is_bare() && jid.local().is_some());
     jid.ok_or_else(|| {
         OpsError::Field(text!(
-            "{account} is not an account address: use the form user@host",
+            "{account} is not a valid account JID: use the form user@host",
             account = quoted(account)
         ))
     })
 }
 
-/// Sends an announcement to the sessions of this server, in steps. Returns their number.
+/// Delivers an announcement to this node's sessions in paced batches. Returns the number of sessions reached.
 #[crate::boxed]
 pub async fn announce_here(router: &Arc<Router>, announcement: &Announcement) -> u64 {
     let children = announcement.children();
@@ -233,7 +234,7 @@ pub async fn announce_here(router: &Arc<Router>, announcement: &Announcement) ->
         if count > 0 && count.is_multiple_of(SESSIONS_PER_STEP) {
             tokio::time::sleep(STEP_DELAY).await;
         }
-        // A node that is cut off from the cluster must not send anything.
+        // A fenced node must not send anything.
         if !router.is_active() {
             break;
         }
@@ -290,7 +291,7 @@ impl std::fmt::Display for Audience {
         match self {
             Self::Everybody => f.write_str("everybody"),
             Self::Host(domain) => write!(f, "host {domain}"),
-            Self::Server(node) => write!(f, "server {node}"),
+            Self::Server(node) => write!(f, "node {node}"),
             Self::Accounts(accounts) => f.write_str(&accounts.join(", ")),
         }
     }

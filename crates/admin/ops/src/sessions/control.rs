@@ -1,4 +1,4 @@
-//! Interface to the live sessions.
+//! The interface through which operations reach live sessions.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -10,24 +10,24 @@ use storage::{AccountId, Clock, HostId, SystemClock};
 
 use crate::{OpsError, abuse::REMOVAL_TIMEOUT, sessions::SessionInfo};
 
-/// Functions of the router that operations use. Without a running server there are no sessions.
+/// The router functionality that operations need, abstracted so that they also work when the server is not running.
 pub trait SessionControl: Send + Sync {
-    /// All sessions of this server, in no order.
+    /// Returns this node's sessions, in arbitrary order.
     fn list(&self) -> Vec<SessionInfo>;
 
-    /// Adds details from the presence. [`SessionControl::list`] leaves them out because they take longer.
+    /// Fills in presence details, which [`SessionControl::list`] omits because they are slower to compute.
     fn add_presence(&self, session: &mut SessionInfo);
 
-    /// Whether a session has this full JID, on any server.
+    /// Returns whether this full JID is bound on any node.
     fn is_bound(&self, full: &Jid) -> bool;
 
-    /// Whether the account with this bare JID has a session, on any server.
+    /// Returns whether an account has a session on any node.
     fn is_online(&self, account: &Jid) -> bool {
         let is_own = |jid: &str| jid.split_once('/').is_some_and(|(bare, _)| bare == account.bare_str());
         self.list().iter().any(|session| is_own(&session.jid))
     }
 
-    /// Localparts of the accounts of a host that have a session, on any server. Some may come twice.
+    /// Returns the localparts of a host's accounts that are online on any node. May contain duplicates.
     fn online_at(&self, host: &str) -> Vec<String> {
         let jids = self
             .list()
@@ -36,85 +36,87 @@ pub trait SessionControl: Send + Sync {
         jids.filter_map(|jid| localpart_at(&jid, host)).collect()
     }
 
-    /// Closes the sessions of a bare or full JID with this text for the client, and returns their number. It revokes
-    /// nothing, so the clients can reconnect.
+    /// Closes the sessions matching a bare or full JID, sending `reason` to the clients. Returns the number closed.
+    ///
+    /// No credentials are revoked, so the clients can reconnect.
     fn close(&self, jid: &Jid, reason: &str) -> usize;
 
-    /// Makes a committed revocation take effect at once:
-    /// [`AccessControl::access_changed`](router::AccessControl::access_changed). Returns the number of sessions that
-    /// the account had on all nodes.
+    /// Enforces a committed revocation immediately; see
+    /// [`AccessControl::access_changed`](router::AccessControl::access_changed).
+    ///
+    /// Returns the number of sessions that the account had across all nodes.
     fn access_changed<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a, usize> {
         Box::pin(std::future::ready(0))
     }
 
-    /// Prepares the deletion of an account: notifies its contacts while it still exists, and closes its sessions.
+    /// Prepares to delete an account: notifies its contacts while it still exists, and closes its sessions.
     fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a>;
 
-    /// Prepares the deletion of a host: notifies the contacts that its accounts have at other hosts.
+    /// Prepares to delete a host by notifying its accounts' contacts on other hosts.
     fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a>;
 
-    /// Removes the cached data of an account that was created or deleted.
+    /// Evicts an account from the cache after it is created or deleted.
     fn forget(&self, account: &Jid);
 
-    /// Makes a new account and the one that invited it contacts of each other, and notifies their clients.
+    /// Makes a new account and its inviter mutual contacts, and notifies their clients.
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a>;
 
-    /// Notifies clients after a change of groups.
+    /// Reloads shared groups after a change and notifies the affected clients.
     fn sharing_changed(&self) -> Notified<'_>;
 
-    /// Sends a request to the router in the name of an account. The same rules apply as for its own clients, and all of
-    /// them are notified, on every node.
+    /// Submits a request on behalf of an account. It is subject to the same rules as a client's request, and the
+    /// account's clients on every node are notified.
     fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a>;
 
-    /// Sends a request in the name of a host to that of its services which answers it.
+    /// Submits a request on behalf of a host, trying each of its services until one handles it.
     fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a>;
 
-    /// Contacts that shared groups add to the roster of an account.
+    /// Returns the contacts that shared groups add to an account's roster.
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)>;
 
-    /// Makes all nodes read an account's policy for strangers and its push registrations again.
+    /// Makes every node reload an account's stranger policy and push registrations.
     fn profile_changed(&self, _account: &Jid) {}
 
-    /// Delivers the messages that an account holds: those of one bare JID, or all.
+    /// Delivers an account's held messages, either from one bare JID or from all senders.
     fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
-    /// Removes what an account has left waiting for others: `ServerBlocklist::remove_sent_by`.
+    /// Removes an account's pending outgoing stanzas; see `ServerBlocklist::remove_sent_by`.
     fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
-    /// Finds the messages between two addresses, on all nodes.
+    /// Searches all nodes for the delivery traces of messages between two JIDs.
     fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> Change<'a, FoundTraces> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
-    /// Counts of the senders that write to strangers or hit limits, on all nodes.
+    /// Collects statistics from all nodes on senders that message strangers or hit limits.
     fn senders(&self) -> Change<'_, SenderList> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
-    /// Whether the block list of the server has this address or domain.
+    /// Returns whether the server-wide blocklist covers this JID or domain.
     fn is_blocked(&self, _jid: &Jid) -> bool {
         false
     }
 }
 
-/// Future that completes when all clients have been notified.
+/// A fallible future that resolves once all affected clients have been notified.
 pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
-/// Future that completes when all clients have been notified; it cannot fail.
+/// An infallible future that resolves once all affected clients have been notified.
 pub type Notified<'a, T = ()> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Sessions of the running server.
+/// The router-backed implementation used by a running server.
 #[derive(Clone)]
 pub struct LocalSessions(pub Arc<Router>);
 
-/// Time in which a service must answer.
+/// Timeout for a local service's response.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Implementation for processes without a running server.
+/// Stub implementation for processes that are not running the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoSessions;
 
@@ -235,7 +237,7 @@ impl SessionControl for LocalSessions {
     fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a> {
         Box::pin(async move {
             if let Err(error) = self.0.prepare_host_deletion(host, domain).await {
-                tracing::warn!(%error, "could not inform all contacts of a deleted host");
+                tracing::warn!(%error, "failed to notify some contacts of a deleted host");
             }
         })
     }
@@ -250,9 +252,10 @@ impl SessionControl for LocalSessions {
 
     fn sharing_changed(&self) -> Notified<'_> {
         Box::pin(async {
-            // The change is stored. This server reads it later, like the other nodes, once the database answers.
+            // The change is already stored. On failure, this node picks it up like its peers once the database
+            // recovers.
             if let Err(error) = self.0.refresh_sharing().await {
-                tracing::warn!(%error, "could not reload groups after a change; retrying later");
+                tracing::warn!(%error, "failed to reload groups after a change; retrying later");
             }
         })
     }
@@ -321,10 +324,13 @@ impl SessionControl for LocalSessions {
 }
 
 fn localpart_at(jid: &Jid, host: &str) -> Option<String> {
-    jid.local().filter(|_| jid.domain() == host).map(str::to_owned)
+    if jid.domain() != host {
+        return None;
+    }
+    jid.local().map(str::to_owned)
 }
 
-/// Text of the error, as a client would see it.
+/// Returns a stanza error's text, falling back to its condition name.
 pub(crate) fn error_text(error: &StanzaError) -> String {
     error
         .text

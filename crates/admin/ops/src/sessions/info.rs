@@ -1,4 +1,4 @@
-//! Data about a live session.
+//! A serializable snapshot of a live session.
 
 use crate::operation::micros;
 use crate::time;
@@ -18,51 +18,51 @@ pub struct SessionInfo {
     pub address: String,
     /// Whether the stream is encrypted.
     pub encrypted: bool,
-    /// SASL mechanism of the login.
+    /// SASL mechanism used to authenticate.
     pub mechanism: String,
-    /// Presence priority; none while unavailable.
+    /// Presence priority. Null while unavailable.
     pub priority: Option<i8>,
-    /// Time of the resource binding.
+    /// When the resource was bound.
     #[serde(with = "micros")]
     pub bound_at: Timestamp,
-    /// TLS version, as in `TLSv1.3`.
+    /// TLS version, such as `TLSv1.3`.
     pub tls: Option<String>,
-    /// Cipher suite by its IANA name.
+    /// IANA name of the cipher suite.
     pub cipher: Option<String>,
     /// Whether the login used channel binding.
     pub is_channel_bound: bool,
     /// Stream management (XEP-0198): `off`, `on` or `resumable`.
     #[schema(value_type = String)]
     pub acks: Acks,
-    /// Whether the client is connected; otherwise it may still resume the session.
+    /// Whether the client is connected. If not, the session is awaiting resumption.
     pub is_connected: bool,
     /// Client state indication (XEP-0352): whether the client is inactive.
     pub is_inactive: bool,
-    /// Time of the last data from the client.
+    /// When data was last received from the client.
     #[serde(with = "micros")]
     pub heard_at: Timestamp,
-    /// Stanzas from the client since the session is on this node.
+    /// Stanzas received from the client while the session has been on this node.
     pub stanzas_in: u64,
-    /// Stanzas to the client.
+    /// Stanzas sent to the client.
     pub stanzas_out: u64,
-    /// Bytes from the client, inside TLS.
+    /// Bytes received from the client, excluding TLS overhead.
     pub bytes_in: u64,
-    /// Bytes to the client, inside TLS.
+    /// Bytes sent to the client, excluding TLS overhead.
     pub bytes_out: u64,
-    /// Stanzas in the queue to the client.
+    /// Stanzas queued for the client.
     pub waiting: u64,
     /// Stanzas that were sent but not acknowledged.
     pub unacked: u64,
     /// Name of the client software.
     pub software: Option<String>,
-    /// `show` of the presence (RFC 6121 §4.7.2.1): `away`, `chat`, `dnd` or `xa`; none: available without `show`, or
-    /// unavailable.
+    /// Presence `show` value (RFC 6121 §4.7.2.1): `away`, `chat`, `dnd` or `xa`. Null if it is not set or the session
+    /// is unavailable.
     pub show: Option<String>,
-    /// Status text of the presence.
+    /// Presence status text.
     pub status: Option<String>,
 }
 
-/// Stream management of a session (XEP-0198). Sent between nodes: append, never reorder.
+/// A session's stream management mode (XEP-0198). Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Acks {
@@ -75,11 +75,11 @@ pub enum Acks {
     Resumable,
 }
 
-/// Upper limit for texts from the client in characters.
+/// Client-supplied strings are truncated to this many characters.
 const TEXT_CHARS_MAX: usize = 200;
 
 impl SessionInfo {
-    /// Data of a session without its presence.
+    /// Takes a snapshot of a session, without its presence details.
     pub(crate) fn of(session: &Session, now: Timestamp) -> Self {
         let (client, stats) = (&session.client, &session.stats);
         let (traffic, silent) = (stats.traffic(), stats.silent());
@@ -91,7 +91,7 @@ impl SessionInfo {
             priority: session.priority(),
             bound_at: client.bound_at,
             tls: client.tls.map(|tls| tls.version.to_owned()),
-            // rustls has its own names for the cipher suites of TLS 1.3.
+            // rustls does not use the IANA names for TLS 1.3 cipher suites.
             cipher: client.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
             is_channel_bound: client.mechanism.ends_with("-PLUS"),
             acks: match stats.acks() {
@@ -114,13 +114,13 @@ impl SessionInfo {
         }
     }
 
-    /// Adds the details from the presence.
+    /// Fills in the details from the session's current presence.
     pub(crate) fn read_presence(&mut self, session: &Session) {
         let Some(presence) = session.presence() else { return };
         self.show = text(&presence, "show");
         self.status = text(&presence, "status");
         if self.software.is_none() {
-            // XEP-0115 §4: the node is a URL of the software.
+            // XEP-0115 §4: the caps `node` is a URL that identifies the software.
             let caps = presence.find("c", ns::CAPS).map(protocol::Child::to_element);
             self.software = caps.and_then(|caps| caps.get("node").map(truncated));
         }

@@ -1,5 +1,7 @@
-//! Stanza inspector: shows the stanzas of one session for some minutes. Only owners may use it. The audit log has who
-//! used it, when and for how long. Message texts are hidden unless requested, and an inspection ends by itself.
+//! The stanza inspector, which captures one session's traffic for a limited time.
+//!
+//! Only owners may use it, and the audit log records who did, when and for how long. Message text is hidden unless
+//! explicitly requested, and every inspection expires automatically.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,13 +12,13 @@ use super::list::full_jid;
 use crate::operation::micros;
 use crate::operation::prelude::*;
 
-/// Upper limit for the duration of an inspection in minutes.
+/// Maximum duration of an inspection, in minutes.
 pub const INSPECTION_MINUTES_MAX: u32 = 30;
-/// Upper limit for stanzas in one answer.
+/// Maximum number of stanzas per response.
 const STANZAS_MAX: usize = 64;
-/// Upper limit for the shown part of a stanza in bytes.
+/// Stanzas are truncated to this many bytes for display.
 const SHOWN_BYTES_MAX: usize = 8 * 1024;
-/// Placeholder for secret attributes and texts.
+/// Placeholder for redacted secrets.
 const MASK: &str = "********";
 
 /// Inspection request for a session. Sent between nodes: append, never reorder.
@@ -24,35 +26,35 @@ const MASK: &str = "********";
 pub struct Inspection {
     /// Full JID of the session.
     pub jid: String,
-    /// Command.
+    /// The action to perform.
     pub command: InspectionCommand,
 }
 
-/// Command of an inspection request. Sent between nodes: append, never reorder.
+/// An inspector command. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InspectionCommand {
     /// Start an inspection.
     Open {
         /// Duration in seconds.
         secs: u32,
-        /// Whether message texts are shown.
+        /// Whether to show message text.
         shows_text: bool,
     },
     /// Return new stanzas.
     Read {
-        /// Number of the last stanza that the caller has.
+        /// Sequence number of the last stanza that the caller has seen.
         after: u64,
     },
     /// End the inspection.
     Close,
 }
 
-/// Answer of the node that has the session. Sent between nodes: append, never reorder.
+/// The response from the node that holds the session. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspected {
-    /// Remaining time in seconds; none: no inspection is active.
+    /// Seconds remaining, or `None` if no inspection is active.
     pub left_secs: Option<u64>,
-    /// Whether message texts are shown.
+    /// Whether message text is shown.
     pub shows_text: bool,
     /// Stanzas, oldest first.
     pub stanzas: Vec<InspectedStanza>,
@@ -61,25 +63,25 @@ pub struct Inspected {
 /// A recorded stanza. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectedStanza {
-    /// Number of the stanza since the start of the inspection, from 1.
+    /// Sequence number within the inspection, starting at 1.
     pub number: u64,
-    /// Time.
+    /// When the stanza was captured.
     #[serde(with = "micros")]
     pub at: Timestamp,
-    /// Whether the client sent it.
+    /// Whether the stanza came from the client.
     pub is_in: bool,
-    /// Stanza as XML.
+    /// The stanza as redacted XML.
     pub xml: String,
 }
 
-/// Start an inspection of a session, on any node.
+/// Start inspecting a session on any node.
 #[derive(Debug, Default)]
 pub struct InspectSession {
     /// Full JID of the session.
     pub jid: String,
-    /// The duration.
+    /// Duration of the inspection.
     pub minutes: u32,
-    /// Whether message texts are shown.
+    /// Whether to show message text.
     pub shows_text: bool,
 }
 
@@ -135,12 +137,12 @@ impl Operation for EndInspection {
     }
 }
 
-/// Read the recorded stanzas of a session.
+/// Read the stanzas captured from a session.
 #[derive(Debug, Default)]
 pub struct ReadInspection {
     /// Full JID of the session.
     pub jid: String,
-    /// Number of the last stanza that the caller has.
+    /// Sequence number of the last stanza that the caller has seen.
     pub after: u64,
 }
 
@@ -169,11 +171,11 @@ async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Re
             Err(why) => no_answer = Some(OpsError::no_answer(node, why)),
         }
     }
-    // The session may be on a node that did not answer.
+    // The session may be on a node that did not respond.
     Err(no_answer.unwrap_or(OpsError::NoSession(full)))
 }
 
-/// Executes an inspection request on this node; none if the session is not here.
+/// Handles an inspection request. Returns `None` if the session is not on this node.
 #[must_use]
 pub fn inspect_here(router: &Router, inspection: &Inspection) -> Option<Inspected> {
     let full = inspection.jid.parse::<Jid>().ok()?;
@@ -194,7 +196,7 @@ pub fn inspect_here(router: &Router, inspection: &Inspection) -> Option<Inspecte
     }
 }
 
-/// Frees the recorded stanzas at the end, even if the client sends nothing more.
+/// Frees the captured stanzas when the inspection expires, even if the session is idle.
 async fn close_after(session: std::sync::Weak<Session>, time: Duration) {
     tokio::time::sleep(time + Duration::from_secs(1)).await;
     if let Some(session) = session.upgrade() {
@@ -223,7 +225,7 @@ fn read(session: &Session, after: u64) -> Inspected {
     }
 }
 
-/// Stanza as XML for the operator: masked and shortened.
+/// Serializes a stanza for display, redacted and truncated.
 fn masked_xml(stanza: &Stanza, shows_text: bool) -> String {
     let mut element = stanza.to_element();
     for child in &mut element.nodes {
@@ -241,7 +243,8 @@ fn masked_xml(stanza: &Stanza, shows_text: bool) -> String {
     xml
 }
 
-/// Masks secrets, and message texts unless they are allowed. `is_secret`: the element is part of a secret.
+/// Recursively redacts secrets, and all other text unless `shows_text` is set. `is_secret` marks descendants of a
+/// secret element.
 fn mask_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     let is_secret = is_secret || holds_secret(element);
     for (name, value) in &mut element.attributes {
@@ -263,7 +266,7 @@ fn mask_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     }
 }
 
-/// Whether the texts in an element are secret: passwords of accounts and rooms, also in forms (XEP-0004).
+/// Returns whether an element's text is secret: an account or room password, including in a data form (XEP-0004).
 fn holds_secret(element: &Element) -> bool {
     let is_secret_field = || {
         let var = element.get("var").unwrap_or_default();

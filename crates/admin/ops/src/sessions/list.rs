@@ -1,4 +1,4 @@
-//! Lists of the sessions on all nodes, and closing sessions.
+//! Listing and closing sessions across the cluster.
 
 use std::cmp::Ordering;
 
@@ -10,33 +10,33 @@ use crate::{PAGE_MAX, Role, cluster::NodeNames, operation::prelude::*};
 /// List sessions. By default, the command covers the local node and the REST API the whole cluster.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSessions {
-    /// Only sessions of this host.
+    /// Only sessions on this host.
     #[arg(skip)]
     pub host: Option<String>,
-    /// Only sessions on the server that handles this request.
+    /// Only sessions on the node that handles this request.
     #[serde(default)]
     #[arg(long = "all", action = clap::ArgAction::SetFalse, help = "List the sessions of all nodes")]
     pub here: bool,
-    /// Only sessions with this text in their JID or IP address, in any case.
+    /// Only sessions whose JID or IP address contains this text, ignoring case.
     #[serde(default)]
     #[arg(skip)]
     pub text: String,
-    /// The page of the list.
+    /// Pagination parameters.
     #[serde(flatten)]
     #[arg(skip)]
     pub page: Page,
 }
 
-/// A page of sessions, by JID.
+/// A page of sessions, sorted by JID.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionPage {
-    /// The sessions.
+    /// Sessions on this page.
     pub sessions: Vec<Session>,
-    /// Number of matching sessions on all pages, without those of `silent` servers.
+    /// Total number of matching sessions across all pages, excluding those on `silent` nodes.
     pub total: u64,
-    /// Value of `after` for the next page. None after the last page.
+    /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
-    /// Servers that did not answer. Their sessions are missing here.
+    /// Nodes that did not respond. Their sessions are not included.
     pub silent: Vec<Silent>,
     /// ID of the only node that was queried, if the cluster has others.
     pub only_node: Option<u64>,
@@ -45,22 +45,22 @@ pub struct SessionPage {
     pub node_names: NodeNames,
 }
 
-/// A session.
+/// A client session and the node it is on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Session {
-    /// Node number of its server.
+    /// ID of the node that holds the session.
     pub node: u64,
-    /// Everything else about it.
+    /// Session details.
     #[serde(flatten)]
     pub info: SessionInfo,
 }
 
-/// A server that did not answer.
+/// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Silent {
-    /// Its node number.
+    /// Node ID.
     pub node: u64,
-    /// Reason why it did not answer.
+    /// Error message.
     #[schema(value_type = String)]
     pub reason: Text,
 }
@@ -84,7 +84,7 @@ impl Operation for ListSessions {
             ..SessionFilter::default()
         };
         let mut page = if self.here {
-            // This does not need the cluster.
+            // Read local sessions directly, so that this works without the cluster.
             let sessions = answer(&*cx.sessions, &filter.request(cx.actor));
             let local = cx.clustering.live.here();
             let node = local.node.unwrap_or_default();
@@ -135,12 +135,12 @@ impl Command for ListSessions {
     }
 }
 
-/// List a page of the sessions that the actor may see. Nodes that do not answer in time are named in the result.
+/// List a page of the sessions visible to the actor. The result names any nodes that timed out.
 #[derive(Debug, Default)]
 pub struct FilterSessions {
     /// Only sessions on this node.
     pub node: Option<u64>,
-    /// Filter, order and page.
+    /// Filter, sort order and pagination.
     pub filter: SessionFilter,
 }
 
@@ -167,7 +167,7 @@ impl Operation for FilterSessions {
 /// Find a session on any node.
 #[derive(Debug, Default)]
 pub struct ShowSession {
-    /// Its full JID.
+    /// Full JID of the session.
     pub jid: String,
 }
 
@@ -193,10 +193,10 @@ impl Operation for ShowSession {
     }
 }
 
-/// Close a session (user@host/resource) or all sessions of an account (user@host), on any server.
+/// Close one session (user@host/resource) or all of an account's sessions (user@host), on any node.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CloseSessions {
-    /// Address, such as alice@localhost or alice@localhost/phone.
+    /// Bare or full JID, such as alice@localhost or alice@localhost/phone.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Reason sent to the client.
@@ -209,10 +209,10 @@ pub(crate) fn default_reason() -> String {
     "closed by an operator".to_owned()
 }
 
-/// Result of a request that ends sessions.
+/// Result of a request that closes sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Closed {
-    /// Number of sessions ended, on all servers.
+    /// Number of sessions closed across all nodes.
     pub closed_sessions: usize,
 }
 
@@ -250,7 +250,7 @@ impl Command for CloseSessions {
 }
 
 impl Closed {
-    /// What a command has `done`, with the number of sessions that it has closed.
+    /// Formats a CLI confirmation, appending the number of closed sessions to `done` if there were any.
     #[must_use]
     pub fn line(done: &str, sessions: usize) -> String {
         match sessions {
@@ -260,14 +260,14 @@ impl Closed {
     }
 }
 
-/// Filter and page for the sessions of a node. Sent between nodes: append, never reorder.
+/// A query for one page of a node's sessions. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionFilter {
-    /// Host; none: all hosts.
+    /// Host to match, or `None` for all hosts.
     pub host: Option<String>,
-    /// Text to find in the JID or IP address, in any case; empty: all.
+    /// Case-insensitive substring of the JID or IP address. Empty matches all sessions.
     pub text: String,
-    /// Full JID of the last session of the previous page.
+    /// Cursor: the full JID of the previous page's last session.
     pub after: String,
     /// Page size.
     pub limit: u32,
@@ -275,23 +275,23 @@ pub struct SessionFilter {
     pub order: SessionOrder,
     /// Whether the order is descending.
     pub is_down: bool,
-    /// Sort value of the last session of the previous page; 0 for the order by JID.
+    /// Cursor: that session's sort key, or 0 when sorting by JID.
     pub after_place: i64,
-    /// State of the sessions to list.
+    /// Session state to match.
     pub only: StateFilter,
-    /// Full JID of the only session to list; empty: all.
+    /// Full JID to match exactly. Empty matches all sessions.
     pub exact: String,
 }
 
-/// Sort order of sessions. Sessions with the same value are sorted by JID. Sent between nodes: append, never reorder.
+/// Sort order for sessions, with ties broken by JID. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionOrder {
     /// By JID.
     #[default]
     Jid,
-    /// By time of the resource binding.
+    /// By when the resource was bound.
     Since,
-    /// By time of the last data from the client.
+    /// By when data was last received from the client.
     Heard,
     /// By priority; unavailable sessions come first.
     Priority,
@@ -299,7 +299,7 @@ pub enum SessionOrder {
     Stanzas,
 }
 
-/// Filter by state of a session. Sent between nodes: append, never reorder.
+/// Filters sessions by state. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateFilter {
     /// All sessions.
@@ -311,22 +311,22 @@ pub enum StateFilter {
     Unavailable,
     /// Sessions of inactive clients (XEP-0352).
     Inactive,
-    /// Sessions without a connection that can be resumed.
+    /// Disconnected sessions that are awaiting resumption.
     Away,
-    /// Sessions without encryption.
+    /// Unencrypted sessions.
     Plain,
 }
 
-/// Sessions of a node. Sent between nodes: append, never reorder.
+/// One node's response to a session query. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionList {
-    /// Number of matching sessions on all pages.
+    /// Total number of matching sessions across all pages.
     pub total: u64,
     /// Page of sessions in the requested order.
     pub sessions: Vec<SessionInfo>,
 }
 
-/// Lists sessions of this node for a request from any node.
+/// Runs a session query, which may have come from a peer, against this node's sessions.
 #[must_use]
 pub fn answer(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList {
     let mut sessions = live.list();
@@ -340,14 +340,14 @@ pub fn answer(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList 
 }
 
 impl SessionPage {
-    /// Names the unreachable nodes, if there are any.
+    /// Returns a note naming the unreachable nodes, if there are any.
     #[must_use]
     pub fn incomplete_note(&self) -> Option<Text> {
         let nodes: Vec<u64> = self.silent.iter().map(|silent| silent.node).collect();
         self.node_names.incomplete_note(&nodes)
     }
 
-    /// Merges the replies of nodes to [`SessionFilter::request`].
+    /// Merges the nodes' replies to [`SessionFilter::request`] into one page.
     fn of(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
         let mut page = Self::default();
         for (node, reply) in replies {
@@ -368,8 +368,8 @@ impl SessionPage {
 }
 
 impl SessionFilter {
-    /// The filter for nodes: only sessions that the actor may see, and one more than the page has. Its text is in small
-    /// letters.
+    /// Returns the query to send to each node: restricted to the actor's host, with lowercased text and one extra row
+    /// for pagination.
     fn request(&self, actor: &Actor) -> Self {
         Self {
             host: match actor.role() {
@@ -393,7 +393,7 @@ impl SessionFilter {
         is_there && self.only.matches(session) && self.host.as_ref().is_none_or(is_at)
     }
 
-    /// Sort value of a session in this order.
+    /// Returns a session's sort key under the selected order.
     #[must_use]
     pub fn place(&self, session: &SessionInfo) -> i64 {
         match self.order {

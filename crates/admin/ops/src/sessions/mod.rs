@@ -1,13 +1,6 @@
-//! Operations on live sessions.
+//! Operations on live sessions: listing and closing, announcements, the stanza inspector and delivery traces.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the interface to the sessions of the running server | `control` |
-//! | list and close sessions | `list` |
-//! | data about a session | `info` |
-//! | stanzas of a session | `inspect` |
-//! | announcements | `announce` |
-//! | the way of each message between two addresses | `traces` |
+//! They reach the running server through the `SessionControl` trait in `control`.
 
 mod announce;
 mod control;

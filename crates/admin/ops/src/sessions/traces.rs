@@ -1,4 +1,4 @@
-//! "Where is my message?": the way of each message between two addresses, without its text.
+//! Delivery traces, which show what happened to each message between two JIDs without revealing its content.
 
 use protocol::Jid;
 use router::{FoundMessage, FoundStep, GapCause, Step, TraceQuery};
@@ -9,74 +9,74 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Where is my message? Show the way of each message between two addresses, without its text.
+/// Trace the delivery of messages between two JIDs, without showing their content.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct TraceMessages {
-    /// Address of the sender: an account here or elsewhere, a chat room, or an address at a component.
+    /// JID of the sender: a local or remote account, a chat room, or a JID on a component.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub from: String,
-    /// Address of the recipient. Messages in the other direction are shown, too.
+    /// JID of the recipient. Messages in both directions are shown.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub to: String,
-    /// Show the messages of the hour before and after this time, such as 2027-01-31T12:00Z or 2027-01-31T13:00+01:00.
-    /// Default: those of the last 24 hours.
+    /// Show messages sent within an hour of this time, such as 2027-01-31T12:00Z or 2027-01-31T13:00+01:00. Default:
+    /// the last 24 hours.
     #[serde(default, deserialize_with = "read_time")]
     #[arg(long, value_name = "TIME", value_parser = parse_moment)]
     pub at: Option<Timestamp>,
 }
 
-/// The messages between two addresses.
+/// Delivery traces for the messages between two JIDs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MessageTraces {
     /// Start of the period in which the messages were sent.
     pub since: Timestamp,
-    /// End of that period. Later steps of the messages are listed, too.
+    /// End of that period. Delivery steps that happened later are still included.
     pub until: Timestamp,
-    /// The messages, the oldest first. At most 200: those next to the time of the search.
+    /// Up to 200 messages closest to the requested time, oldest first.
     pub messages: Vec<MessageTrace>,
     /// Periods in which steps may be missing.
     pub gaps: Vec<TraceGap>,
-    /// Whether messages or steps were left out, because there are too many.
+    /// Whether messages or steps were omitted because there were too many.
     pub has_more: bool,
 }
 
-/// The way of a message.
+/// The delivery trace of one message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MessageTrace {
-    /// Bare JID of its sender.
+    /// Bare JID of the sender.
     pub from: String,
-    /// Bare JID of its recipient.
+    /// Bare JID of the recipient.
     pub to: String,
-    /// The first 40 bytes of the `id` that its sender has chosen.
+    /// The first 40 bytes of the sender-assigned `id`.
     pub id: Option<String>,
-    /// Whether other messages have the same `id`, or none. Their steps may then be mixed up.
+    /// Whether a duplicate or missing `id` may have caused steps to be mixed up with those of other messages.
     pub is_ambiguous: bool,
-    /// Where it is now: `delivered`, `passed-on`, `waiting`, `left-for-login`, `held`, `not-delivered` or `unknown`.
+    /// Delivery status: `delivered`, `passed-on`, `waiting`, `left-for-login`, `held`, `not-delivered` or `unknown`.
     #[schema(value_type = String)]
     pub outcome: TraceOutcome,
-    /// The outcome in words.
+    /// Human-readable delivery status.
     #[schema(value_type = String)]
     pub text: Text,
-    /// Its steps in order.
+    /// Delivery steps, in order.
     pub steps: Vec<TraceStep>,
-    /// Time of its first step.
+    /// Time of the first step.
     #[serde(skip)]
     pub at: Timestamp,
 }
 
-/// Something that has happened to a message.
+/// One step in a message's delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TraceStep {
     /// Time of the step.
     pub at: Timestamp,
-    /// Kind of the step, such as `stored-offline`, `sent`, `acknowledged`, `pushed` or `refused`.
+    /// Step type, such as `stored-offline`, `sent`, `acknowledged`, `pushed` or `refused`.
     pub step: String,
-    /// The step in words.
+    /// Human-readable description.
     #[schema(value_type = String)]
     pub text: Text,
     /// Resource of the device.
     pub resource: Option<String>,
-    /// Software of the device, if it has named it.
+    /// The device's client software, if reported.
     pub software: Option<String>,
 }
 
@@ -89,28 +89,28 @@ pub struct TraceGap {
     pub until: Timestamp,
     /// The cause, such as `crash` or `too-old`.
     pub cause: String,
-    /// The cause in words.
+    /// Human-readable cause.
     #[schema(value_type = String)]
     pub text: Text,
 }
 
-/// Where a message is now.
+/// A message's current delivery status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceOutcome {
-    /// A device of the recipient has it.
+    /// Received by one of the recipient's devices.
     Delivered,
-    /// It was sent to a device, another server, a component or the occupants of a room. Nothing more is known.
+    /// Forwarded to a device, a remote server, a component or a room's occupants. Nothing further is known.
     PassedOn,
-    /// It waits for a device, or for another server.
+    /// Queued for a device or a remote server.
     Waiting,
-    /// A sleeping device finds it after its next login, on this server or in its room.
+    /// A hibernating device will get the message after its next login, from this server or from the room.
     LeftForLogin,
-    /// It is held as a message of a stranger.
+    /// Held because the sender is a stranger.
     Held,
-    /// It was refused or dropped.
+    /// Rejected or dropped.
     NotDelivered,
-    /// The steps do not say.
+    /// The recorded steps are inconclusive.
     Unknown,
 }
 
@@ -129,7 +129,7 @@ impl Operation for TraceMessages {
         let now = cx.storage.now();
         let (since, until) = match self.at {
             Some(at) => (storage::earlier(at, HOUR), storage::later(at, HOUR)),
-            // The clock of another node may be ahead.
+            // Allow for a peer's clock being ahead.
             None => (now - HOUR * 24, now + MINUTE),
         };
         if since > now {
@@ -137,6 +137,7 @@ impl Operation for TraceMessages {
                 "this time is in the future; enter the time in UTC"
             )));
         }
+
         let query = TraceQuery {
             parties: [party(cx, &self.from).await?, party(cx, &self.to).await?],
             since,
@@ -146,9 +147,10 @@ impl Operation for TraceMessages {
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
             return Err(OpsError::Refused(text!(
-                "message tracing is off; set trace.retention_days to start recording"
+                "message tracing is disabled; set trace.retention_days to start recording"
             )));
         }
+
         let message = |message| MessageTrace::of(message, &query.parties);
         Ok(MessageTraces {
             since,
@@ -168,10 +170,10 @@ impl Command for TraceMessages {
     }
 }
 
-/// Parses a time of day with its date. Without an offset it is in UTC.
+/// Parses a date and time, assuming UTC if there is no offset.
 fn parse_moment(text: &str) -> Result<Timestamp, &'static str> {
     let time: Result<Timestamp, _> = text.parse().or_else(|_| format!("{text}Z").parse());
-    time.map_err(|_| "write a time such as 2027-01-31T12:00Z")
+    time.map_err(|_| "expected a time such as 2027-01-31T12:00Z")
 }
 
 fn describe_all(found: &MessageTraces) -> String {
@@ -183,7 +185,7 @@ fn describe_all(found: &MessageTraces) -> String {
         parts.push(format!("Steps may be missing from {since} to {until}: {}.", gap.text));
     }
     if found.has_more {
-        parts.push("There are too many messages or steps to show them all. Name a time with --at.".to_owned());
+        parts.push("There are too many messages or steps to show them all. Narrow the search with --at.".to_owned());
     }
     parts.join("\n\n")
 }
@@ -209,7 +211,7 @@ fn moment(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
-/// The bare JID that a text means. A name without a domain means an account if exactly one host has it.
+/// Resolves user input to a bare JID. A plain username resolves to an account if exactly one host has it.
 async fn party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
     let (text, mut accounts) = (text.trim(), Vec::new());
     if !text.contains(['@', '/']) {
@@ -222,13 +224,13 @@ async fn party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
         }
     }
     if accounts.len() > 1 {
-        let why = text!("several hosts have an account {text}; enter its whole address");
+        let why = text!("several hosts have an account named {text}; enter its JID, including the domain");
         return Err(OpsError::Field(why));
     }
     let jid = accounts.pop().map_or_else(|| text.parse::<Jid>(), Ok);
     let wrong = |_| {
         OpsError::Field(text!(
-            "\"{text}\" is not an address; enter one such as alice@example.org"
+            "\"{text}\" is not a valid JID; enter one such as alice@example.org"
         ))
     };
     Ok(jid.map_err(wrong)?.to_bare())
@@ -251,7 +253,7 @@ impl MessageTrace {
 }
 
 impl TraceOutcome {
-    /// The last step that says something decides. But a device that has the message keeps it.
+    /// Derives the status from the last conclusive step, except that `Delivered` is final.
     fn of(steps: &[FoundStep]) -> Self {
         let mut outcome = Self::Unknown;
         let mut is_stored = false;
@@ -268,7 +270,7 @@ impl TraceOutcome {
                 | Step::SentToComponent
                 | Step::PassedOnByRoom => Self::PassedOn,
                 Step::Distributed if outcome == Self::Unknown => Self::PassedOn,
-                // An error may be faster than the acknowledgement.
+                // A bounce can arrive before the ack.
                 Step::AcknowledgedByServer if outcome != Self::NotDelivered => Self::PassedOn,
                 Step::StoredOffline | Step::Waiting | Step::QueuedForServer | Step::QueuedForComponent => Self::Waiting,
                 Step::LeftForLogin if outcome != Self::NotDelivered => Self::LeftForLogin,
@@ -283,21 +285,21 @@ impl TraceOutcome {
         outcome
     }
 
-    /// The outcome in words.
+    /// Returns a human-readable description.
     #[must_use]
     pub fn text(self) -> Text {
         match self {
             Self::Delivered => text!("delivered to one of the recipient's devices"),
-            Self::PassedOn => text!("passed on by this server"),
+            Self::PassedOn => text!("forwarded by this server"),
             Self::Waiting => text!("waiting on this server"),
-            Self::LeftForLogin => text!("a sleeping device will get the message at its next login"),
+            Self::LeftForLogin => text!("a hibernating device will get the message at its next login"),
             Self::Held => text!("held until the recipient accepts the sender"),
             Self::NotDelivered => text!("not delivered"),
             Self::Unknown => text!("the trace does not show where the message is"),
         }
     }
 
-    /// Whether the outcome needs attention.
+    /// Returns how much attention this status needs.
     #[must_use]
     pub fn severity(self) -> Severity {
         match self {
@@ -324,58 +326,58 @@ impl TraceStep {
 fn describe(found: &FoundStep) -> Text {
     let detail = &found.detail;
     match found.step {
-        Step::FromClient => text!("received from a device of the sender"),
+        Step::FromClient => text!("received from one of the sender's devices"),
         Step::FromServer => text!("received from the sender's server"),
         Step::FromService => text!("sent by a chat room, a component or this server"),
-        Step::Malformed => text!("received, but it is too large or not valid"),
+        Step::Malformed => text!("received, but too large or invalid"),
         Step::ArchivedForSender => text!("stored in the sender's archive"),
         Step::Archived => text!("stored in the recipient's archive"),
         Step::Stored => text!("stored until a device acknowledges it"),
         Step::StoredOffline => text!("stored as an offline message, because no device is online"),
         Step::Held => text!("held, because the sender is a stranger to the recipient"),
-        Step::Released => text!("released from the held messages"),
-        Step::Waiting => text!("waiting for a device that is disconnected or asleep"),
+        Step::Released => text!("released from hold"),
+        Step::Waiting => text!("waiting for a device that is disconnected or hibernating"),
         Step::Sent => text!("sent to a device"),
-        Step::SentAsCarbon if found.is_of_sender => text!("sent as a copy (carbon) to another device of the sender"),
-        Step::SentAsCarbon => text!("sent as a copy (carbon) to a device"),
+        Step::SentAsCarbon if found.is_of_sender => text!("sent as a carbon to another of the sender's devices"),
+        Step::SentAsCarbon => text!("sent as a carbon to a device"),
         Step::Acknowledged => text!("acknowledged by the device"),
-        Step::Written => text!("written to the connection; this device sends no acknowledgements"),
-        Step::NotAcknowledged => text!("the session ended or stopped waiting before an acknowledgement arrived"),
-        Step::Fetched if found.is_of_sender => text!("fetched from the archive by a device of the sender"),
+        Step::Written => text!("written to the connection; this device does not send acknowledgments"),
+        Step::NotAcknowledged => text!("the session ended or stopped waiting before an acknowledgment arrived"),
+        Step::Fetched if found.is_of_sender => text!("fetched from the archive by one of the sender's devices"),
         Step::Fetched => text!("fetched from the archive by a device"),
-        Step::LeftForLogin => text!("left for the next login of the sleeping device, which cannot resume its session"),
+        Step::LeftForLogin => text!("kept until the next login of a hibernating device that cannot resume its session"),
         Step::QueuedForServer => text!("waiting for a connection to the recipient's server"),
         Step::SentToServer => text!("sent to the recipient's server"),
-        Step::WrittenToServer => text!("sent to the recipient's server, which sends no acknowledgements"),
+        Step::WrittenToServer => text!("sent to the recipient's server, which does not send acknowledgments"),
         Step::AcknowledgedByServer => text!("acknowledged by the recipient's server"),
         Step::SentToComponent => text!("handed to the component"),
         Step::QueuedForComponent => text!("waiting for the component to connect"),
         Step::PassedOnByRoom => {
-            text!("passed on by the room; search for the room and the recipient to follow it further")
+            text!("forwarded by the room; search for the room and the recipient to trace it further")
         }
         Step::Distributed => text!("sent by the room to everyone present (occupants: {detail})"),
-        Step::StoredInRoom => text!("stored in the history of the room"),
+        Step::StoredInRoom => text!("stored in the room's history"),
         Step::Pushed => text!("push notification sent to {detail}"),
         Step::PushAccepted => text!("push notification accepted by {detail}"),
         Step::PushFailed => text!("push notification failed: {detail}"),
         Step::NoPushService => text!("no push notification: the app has not registered for push"),
-        Step::NoPushForKind => text!("no push notification: this kind of message wakes no device"),
+        Step::NoPushForKind => text!("no push notification: this kind of message does not wake devices"),
         Step::NoPushAtLimit => text!("no push notification: a notification limit was reached"),
-        Step::Refused => text!("refused with the error {detail}"),
+        Step::Refused => text!("rejected with the error {detail}"),
         Step::ErrorReturned => text!("the recipient's side returned the error {detail}"),
-        Step::BlockedByServer => text!("stopped by the block list of this server"),
-        Step::BlockedByRecipient => text!("stopped, because the recipient has blocked the sender"),
-        Step::UnknownAccount => text!("stopped, because the recipient's account does not exist"),
-        Step::QuotaFull => text!("stopped, because it would exceed the recipient's offline message quota"),
-        Step::InboxFull => text!("not sent to a device, because the device's queue is full"),
+        Step::BlockedByServer => text!("blocked by this server's blocklist"),
+        Step::BlockedByRecipient => text!("not delivered: the recipient has blocked the sender"),
+        Step::UnknownAccount => text!("not delivered: the recipient's account does not exist"),
+        Step::QuotaFull => text!("not delivered: it would exceed the recipient's offline message quota"),
+        Step::InboxFull => text!("not sent to a device because its queue is full"),
         Step::NotStored => {
             text!(
-                "stopped, because no device accepts the message, and its type or offline.policy does not allow \
+                "not delivered: no device accepts the message, and its type or offline.policy does not allow \
                  storing it"
             )
         }
         Step::RateExceeded => {
-            text!("stopped, because the sender or the sender's domain sends too many messages to strangers")
+            text!("not delivered: the sender or their domain exceeded the rate limit for messages to strangers")
         }
     }
 }
@@ -386,12 +388,12 @@ impl TraceGap {
             GapCause::TooOld => ("too-old", text!("traces are not kept that long (trace.retention_days)")),
             GapCause::NotRecorded => (
                 "not-recorded",
-                text!("no server was running, or traces were switched off"),
+                text!("no node was running, or tracing was disabled"),
             ),
-            GapCause::Crash => ("crash", text!("a server failed before it could store its last steps")),
+            GapCause::Crash => ("crash", text!("a node failed before it could store its last steps")),
             GapCause::SilentNode => (
                 "silent-server",
-                text!("a server in the cluster is not responding, or its version is too old to record steps"),
+                text!("a node is not responding, or its version is too old to record steps"),
             ),
             GapCause::Overflow => ("overflow", text!("the database was too slow to record all steps")),
             GapCause::OverflowOfStrangers => (
@@ -400,25 +402,25 @@ impl TraceGap {
             ),
             GapCause::OverflowOfRooms => (
                 "overflow-of-rooms",
-                text!("chat rooms have sent too much to record; other messages are not affected"),
+                text!("chat rooms sent too many messages to record; other messages are not affected"),
             ),
             GapCause::EvictedOfRooms => (
                 "evicted-of-rooms",
-                text!("steps of chat room messages were deleted for lack of space; other messages are not affected"),
+                text!("traces of chat room messages were evicted to free space; other messages are not affected"),
             ),
             GapCause::ShareUsed => (
                 "share-used",
-                text!("one of these addresses, or its domain, exceeded the hourly limit for recorded steps"),
+                text!("one of these JIDs, or its domain, exceeded its hourly quota of recorded steps"),
             ),
             GapCause::Evicted => (
                 "evicted",
-                text!("steps were deleted for lack of space (trace.max_bytes)"),
+                text!("traces were evicted to free space (trace.max_bytes)"),
             ),
             GapCause::EvictedOfStrangers => (
                 "evicted-of-strangers",
                 text!(
-                    "steps of messages from strangers were deleted for lack of space; messages from contacts are \
-                     not affected"
+                    "traces of messages from strangers were evicted to free space; messages from contacts are not \
+                     affected"
                 ),
             ),
         };

@@ -1,4 +1,4 @@
-//! Adding, changing, testing and removing a source. The lists of all hosts are in one property.
+//! Adding, updating, testing and removing authentication backends. A single property stores the backends for all hosts.
 
 use std::collections::BTreeMap;
 
@@ -13,44 +13,43 @@ use crate::{
     properties::{SetProperties, read_and_set},
 };
 
-/// Most sources of a host. A login with an unknown name asks each of them.
+/// Bounds the backends per host, because a login with an unknown username queries every one.
 const SOURCES_MAX: usize = 8;
-/// Longest name of a source.
 const NAME_BYTES_MAX: usize = 32;
-/// Settings that say who gets the secrets of a source.
+/// Settings that determine where a backend's secrets are sent.
 const ADDRESSES: [&str; 2] = ["url", "issuer"];
 
-/// `utoipa` takes a field of a type called `Value` for any JSON, and leaves its schema out.
+/// Works around `utoipa` treating any type named `Value` as arbitrary JSON and omitting its schema.
 type PropertyValue = Value;
 
-/// A change of a source. Whatever is left out stays as it is.
+/// A partial update to an authentication backend. Omitted fields are left unchanged.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SourceChange {
-    /// Kind of a new source: ldap, sql, http, jwt or oidc. Default: its name.
+    /// Type of a new backend: ldap, sql, http, jwt or oidc. Defaults to the backend's name.
     pub kind: Option<String>,
-    /// Its place in the order, from 1. By default, a new directory comes before the host's own accounts, and other
-    /// kinds come last.
+    /// Position in the priority order, starting at 1. By default, a new directory goes before the local accounts and
+    /// other types go last.
     pub position: Option<usize>,
-    /// Values by the name of the setting; the manual lists those of each kind.
+    /// Values keyed by setting name. The manual lists the settings for each backend type.
     pub settings: BTreeMap<String, PropertyValue>,
 }
 
-/// Add a source of accounts to a host, or change one.
+/// Add an authentication backend to a host, or update an existing one.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 pub struct SetSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source: small letters, digits and hyphens.
+    /// Backend name: lowercase letters, digits and hyphens.
     pub name: String,
-    /// The change.
+    /// Changes to apply.
     pub body: SourceChange,
 }
 
 impl Operation for SetSource {
     const NAME: &str = "source.set";
     const ROUTE: Route = Route::put("/auth-backends/{host}/{name}")
-        .body("SourceChange")
+        .body("BackendChange")
         .aliases(NameKind::BackendSetting, "body/settings");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
@@ -59,7 +58,7 @@ impl Operation for SetSource {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             entry(&self.host, &self.name)
-                .logged(|actor, _, source| tracing::info!(%actor, source, "a source of accounts was set")),
+                .logged(|actor, _, source| tracing::info!(%actor, source, "authentication backend saved")),
         )
     }
 
@@ -73,20 +72,21 @@ impl Operation for SetSource {
     }
 }
 
-/// Show who and what a source has with these settings, and who is left out. Changes nothing.
+/// Test an authentication backend's settings without changing anything. Shows the users and groups found, and the
+/// entries skipped.
 #[derive(Default, Serialize, Deserialize, ToSchema)]
 pub struct TestSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source.
+    /// Backend name.
     pub name: String,
-    /// Settings that differ from the stored ones.
+    /// Overrides for the stored settings.
     #[serde(default)]
     pub change: SourceChange,
-    /// Look only for the person with this name.
+    /// Look up only the user with this name.
     #[serde(default)]
     pub person: String,
-    /// Try this password of the person, or this token of an issuer.
+    /// Password to verify for that user, or a token to verify against the issuer.
     #[schema(value_type = Option<String>)]
     pub password: Option<Password>,
 }
@@ -94,7 +94,7 @@ pub struct TestSource {
 impl Operation for TestSource {
     const NAME: &str = "source.test";
     const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/test")
-        .optional_body("SourceTest")
+        .optional_body("BackendTest")
         .aliases(NameKind::BackendSetting, "change/settings");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
@@ -120,12 +120,12 @@ impl Operation for TestSource {
     }
 }
 
-/// Remove a source. Its people keep their data, but need a password of this server, or another source, to log in.
+/// Remove an authentication backend. Its users keep their data, but need a local password or another backend to log in.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source.
+    /// Backend name.
     pub name: String,
 }
 
@@ -139,7 +139,7 @@ impl Operation for RemoveSource {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
             entry(&self.host, &self.name)
-                .logged(|actor, _, source| tracing::info!(%actor, source, "a source of accounts was removed")),
+                .logged(|actor, _, source| tracing::info!(%actor, source, "authentication backend removed")),
         )
     }
 
@@ -161,11 +161,11 @@ impl Command for RemoveSource {
     const COMMAND: &str = "auth-backend.remove";
 
     fn print(&self, (): &()) -> Printout {
-        format!("the source {} of {} is removed", self.name, self.host).into()
+        format!("removed the authentication backend {} from {}", self.name, self.host).into()
     }
 }
 
-/// Removes the sources of a deleted host, so that a new host of the same name does not get them.
+/// Removes a deleted host's backends, so that a new host with the same domain does not inherit them.
 pub(crate) async fn remove_all(cx: Call<'_>, host: &str) -> Result<(), OpsError> {
     if !cx
         .properties
@@ -184,7 +184,7 @@ pub(crate) async fn remove_all(cx: Call<'_>, host: &str) -> Result<(), OpsError>
     .await
 }
 
-/// Changes the stored sources. Other changes may come at the same time.
+/// Atomically updates the stored backend configuration, retrying on concurrent changes.
 async fn change(
     cx: Call<'_>,
     change: impl Fn(&mut Hosts) -> Result<(), OpsError> + Send + Sync,
@@ -201,19 +201,20 @@ async fn change(
         cx.call(request).await.map_err(OpsError::first)
     })
     .await?;
-    // The next request may depend on it. Other servers follow within a moment.
+    // Apply the change locally now, since the next request may depend on it. Peers follow shortly.
     cx.sources.configure(&stored(cx).await?);
     Ok(())
 }
 
 impl SourceChange {
-    /// Whether one of the settings declares this effect, for any kind of source.
+    /// Returns whether any changed setting declares `effect`, for any backend type.
     fn has_effect(&self, effect: Effect) -> bool {
         let mut definitions = KINDS.iter().flat_map(Kind::settings);
         definitions.any(|it| self.settings.contains_key(it.name) && it.effects.contains(&effect))
     }
 
-    /// The settings for the audit log. Only SQL queries have their values, as others may hold secrets.
+    /// Lists the changed settings for the audit log. Only SQL queries include their value, since the rest may contain
+    /// secrets.
     fn summary(&self) -> String {
         let settings = self
             .settings
@@ -225,12 +226,12 @@ impl SourceChange {
         settings.collect::<Vec<_>>().join("; ")
     }
 
-    /// Checks the change without making it.
+    /// Validates the change without storing it.
     pub async fn check(&self, cx: Call<'_>, host: &str, name: &str) -> Result<(), OpsError> {
         self.apply(cx, &mut stored(cx).await?.by_host(), host, name)
     }
 
-    /// Makes the change in the list of a host, and checks the result.
+    /// Applies the change to a host's backend list and validates the result.
     fn apply(&self, cx: Call<'_>, hosts: &mut Hosts, host: &str, name: &str) -> Result<(), OpsError> {
         let list = hosts
             .entry(host.to_owned())
@@ -242,36 +243,39 @@ impl SourceChange {
         if self.kind.as_ref().is_some_and(|kind| *kind != source.kind) {
             return Err(OpsError::invalid(
                 "kind",
-                text!("a source of a different kind is already named {name}: choose another name"),
+                text!("a backend of a different type is already named {name}: choose another name"),
             ));
         }
+
         let before = source.clone();
         let checked = self
             .apply_settings(&mut source)
             .and_then(|()| cx.sources.check_change(&before, &source));
         checked.map_err(|why| OpsError::invalid("settings", why))?;
+
         let place = self.position.map_or(place, |position| position.saturating_sub(1));
         list.insert(place.min(list.len()), source);
         Ok(())
     }
 
-    /// A source without settings, and its place in the list.
+    /// Creates a backend with no settings, and returns it with its default index in the list.
     fn new_source(&self, list: &[SourceConfig], host: &str, name: &str) -> Result<(usize, SourceConfig), OpsError> {
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
             return Err(OpsError::invalid(
                 "name",
                 text!(
-                    "a source name can have up to {max} lowercase letters, digits and hyphens",
+                    "a backend name can have up to {max} lowercase letters, digits and hyphens",
                     max = NAME_BYTES_MAX
                 ),
             ));
         } else if list.len() >= SOURCES_MAX {
             return Err(OpsError::Refused(text!(
-                "a host can have only {max} sources",
+                "a host can have at most {max} authentication backends",
                 max = SOURCES_MAX
             )));
         }
+
         let kind = Kind::named(self.kind.as_deref().unwrap_or(name)).map_err(|why| OpsError::invalid("kind", why))?;
         let place = list
             .iter()
@@ -296,7 +300,7 @@ impl SourceChange {
         let mut kept_secrets: Vec<&String> = before.keys().filter(|name| is_secret_name(name)).collect();
         for (name, value) in &self.settings {
             let text = value.to_string();
-            // A form was sent back without a change of the secret.
+            // A form was submitted with the redaction placeholder unchanged.
             if text == Audit::MASK {
                 continue;
             }
@@ -305,7 +309,7 @@ impl SourceChange {
                     continue;
                 }
                 return Err(text!(
-                    "the address has changed: enter the setting {secret} again",
+                    "the URL has changed: enter the setting {secret} again",
                     secret = name
                 ));
             }
@@ -318,12 +322,14 @@ impl SourceChange {
             };
             kept_secrets.retain(|secret| *secret != name);
         }
-        // Otherwise an administrator could read a secret by sending it to a server of their own.
+
+        // Require secrets to be re-entered when the endpoint changes, or an administrator could exfiltrate them to
+        // their own server.
         let has_moved = ADDRESSES
             .iter()
             .any(|name| before.get(*name) != source.settings.get(*name));
         match kept_secrets.first() {
-            Some(secret) if has_moved => Err(text!("the address has changed: enter the setting {secret} again")),
+            Some(secret) if has_moved => Err(text!("the URL has changed: enter the setting {secret} again")),
             _ => Ok(()),
         }
     }

@@ -1,10 +1,8 @@
-//! Sources of accounts, such as an LDAP directory. The crate `auth_backends` does the work.
+//! Operations on authentication backends, such as an LDAP directory. The backends themselves are implemented in the
+//! `auth_backends` crate.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the list, and a comparison on request | here |
-//! | adding, changing, testing and removing a source | `change` |
-//! | linking accounts to new identities | `relink` |
+//! This module lists and syncs backends. `change` adds, updates, tests and removes them, and `relink` links accounts to
+//! new identities.
 
 mod change;
 mod relink;
@@ -31,45 +29,46 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<RemoveSource>();
 }
 
-/// Longest wait for a comparison in seconds. The command line waits 120 s for an answer.
+/// Maximum time to wait for a sync, which must stay below the CLI's 120-second request timeout.
 const WAIT_SECS_MAX: u64 = 100;
 
-/// The sources of each host, in their order.
+/// Each host's backends, in priority order.
 type Hosts = BTreeMap<String, Vec<SourceConfig>>;
 
-/// List the sources of accounts, in their order.
+/// List authentication backends in priority order.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSources {
-    /// Only the sources of this host.
+    /// Only backends for this host.
     #[arg(long)]
     pub host: Option<String>,
 }
 
-/// The sources of accounts.
+/// The configured authentication backends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SourceList {
-    /// The sources, by host and position. A host with only its own accounts has none.
+    /// Backends, sorted by host and position. Hosts with only local accounts have no entries.
     pub sources: Vec<Source>,
 }
 
-/// A source of accounts.
+/// An authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = AccountSource)]
+#[schema(as = AuthBackend)]
 pub struct Source {
-    /// The host.
+    /// Domain of the host.
     pub host: String,
-    /// Its name. `local` stands for the accounts whose passwords are stored here.
+    /// Backend name. `local` represents the accounts whose passwords are stored on this server.
     pub name: String,
-    /// Its kind: ldap, sql, http, jwt, oidc or local.
+    /// Backend type: ldap, sql, http, jwt, oidc or local.
     pub kind: String,
-    /// Its place in the order, from 1. Of two sources with the same name of a person, the first one has the account.
+    /// Position in the priority order, starting at 1. If several backends have the same username, the first one owns
+    /// the account.
     pub position: usize,
-    /// The settings that differ from their defaults. Dots stand for secrets.
+    /// Settings that differ from their defaults. Secrets are redacted.
     pub settings: BTreeMap<String, String>,
-    /// The reason why it does not answer this server now.
+    /// Connection error, if the backend is currently unreachable from this node.
     #[schema(value_type = Option<String>)]
     pub outage: Option<Text>,
-    /// Result of the last comparison.
+    /// Result of the last sync.
     pub last_comparison: Option<SourceReport>,
 }
 
@@ -120,7 +119,7 @@ impl Command for ListSources {
     fn print(&self, list: &SourceList) -> Printout {
         Printout::table(
             &list.sources,
-            ["HOST", "POSITION", "NAME", "KIND", "PEOPLE", "PROBLEM"],
+            ["HOST", "POSITION", "NAME", "KIND", "USERS", "PROBLEM"],
             |source| {
                 [
                     source.host.clone(),
@@ -135,12 +134,12 @@ impl Command for ListSources {
     }
 }
 
-/// Show the settings of a source, and the result of its last comparison.
+/// Show an authentication backend's settings and the result of its last sync.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source.
+    /// Backend name.
     pub name: String,
 }
 
@@ -164,9 +163,9 @@ impl Command for ShowSource {
     fn print(&self, source: &Source) -> Printout {
         let mut lines = vec![format!("kind: {}\nposition: {}", source.kind, source.position)];
         lines.extend(source.settings.iter().map(|(name, value)| format!("{name}={value}")));
-        lines.extend(source.outage.iter().map(|why| format!("it does not answer: {why}")));
+        lines.extend(source.outage.iter().map(|why| format!("unreachable: {why}")));
         let report =
-            |report: &SourceReport| format!("\nlast comparison: {}\n{}", time_text(report.at), printout(report).text);
+            |report: &SourceReport| format!("\nlast sync: {}\n{}", time_text(report.at), printout(report).text);
         lines
             .into_iter()
             .chain(source.last_comparison.as_ref().map(report))
@@ -174,23 +173,24 @@ impl Command for ShowSource {
     }
 }
 
-/// Take over people, profiles and groups from a source now, and log out those who have left.
+/// Sync users, vCards and groups from an authentication backend now, and log out users who were removed from it.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CompareSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source.
+    /// Backend name.
     pub name: String,
-    /// Seconds to wait for the result, 100 at most. Over the network, a request ends after 20.
+    /// Seconds to wait for the result, up to 100. Requests over the network time out after 20.
     #[serde(default)]
     #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECS_MAX)]
     pub wait_secs: u64,
 }
 
-/// Result of a request for a comparison.
+/// Result of a sync request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Comparison {
-    /// None: it is still running. The source will have it as its last comparison.
+    /// The sync report. Null if the sync is still running, in which case the report will appear on the backend when it
+    /// finishes.
     pub report: Option<SourceReport>,
 }
 
@@ -208,7 +208,7 @@ impl Operation for CompareSource {
     async fn run(self, cx: Call<'_>) -> Result<Comparison, OpsError> {
         let settings = stored(cx).await?;
         find(&settings.by_host(), &self.host, &self.name)?;
-        // This server may not have noticed the last change yet, and would return the report for earlier settings.
+        // This node may not have seen the latest settings yet, and would otherwise return a stale report.
         cx.sources.configure(&settings);
         let wait = Duration::from_secs(self.wait_secs.min(WAIT_SECS_MAX));
         Ok(Comparison {
@@ -224,7 +224,7 @@ impl Command for CompareSource {
     fn print(&self, comparison: &Comparison) -> Printout {
         let running = || {
             format!(
-                "the comparison is running; its result will be in: hearth auth-backend show {} {}",
+                "the sync is still running; to see its result, run: hearth auth-backend show {} {}",
                 self.host, self.name
             )
             .into()
@@ -238,16 +238,16 @@ impl Command for CompareSource {
 }
 
 impl Source {
-    /// Name of the source that stands for the accounts whose passwords are stored here.
+    /// Name of the pseudo-backend for accounts with a locally stored password.
     pub const LOCAL: &str = SourceConfig::LOCAL;
 
-    /// Whether it is [`Self::LOCAL`].
+    /// Returns whether this is the [`Self::LOCAL`] backend.
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.name == Self::LOCAL
     }
 
-    /// The reason why it is away, or was not fully taken over.
+    /// Returns the connection error, or else the first error from the last sync.
     #[must_use]
     pub fn problem(&self) -> Option<&Text> {
         self.outage
@@ -255,7 +255,7 @@ impl Source {
             .or_else(|| self.last_comparison.as_ref()?.problems.first())
     }
 
-    /// All settings of its kind with their values, in the order of a form.
+    /// Returns every setting for this backend type with its current value, in form order.
     #[must_use]
     pub fn fields(&self) -> Vec<Property> {
         let definitions = Kind::named(&self.kind).map(Kind::settings).unwrap_or_default();
@@ -275,7 +275,7 @@ impl Source {
     }
 }
 
-/// A report as commands print it. They fail if it has problems.
+/// Formats a sync or test report for the CLI. The command fails if the report contains problems.
 #[must_use]
 pub fn printout(report: &SourceReport) -> Printout {
     let mut lines = Vec::new();
@@ -284,43 +284,47 @@ pub fn printout(report: &SourceReport) -> Printout {
         lines.extend(examples.iter().map(|example| format!("  {}", crate::one_line(example))));
         lines.extend((count > examples.len() as u64).then(|| "  …".to_owned()));
     };
+
     if report.problems.is_empty() || report.people_count + report.left_out_count > 0 {
-        list("people", report.people_count, report.people.clone());
+        list("users", report.people_count, report.people.clone());
         list("groups", report.group_count, report.groups.clone());
         let left_out = report
             .left_out
             .iter()
             .map(|entry| format!("{}: {}", entry.name, entry.why));
-        list("left out", report.left_out_count, left_out.collect());
+        list("skipped", report.left_out_count, left_out.collect());
     }
     if report.revoked_count > 0 {
         list("access revoked", report.revoked_count, report.revoked.clone());
     }
     if report.taken_over_count > 0 {
         lines.push(format!(
-            "existing accounts that it takes over: {}; their present passwords stop working",
+            "existing accounts adopted by this backend: {}; their current passwords will stop working",
             report.taken_over_count
         ));
     }
     if let Some(verdict) = &report.verdict {
         lines.push(verdict.to_string());
     } else if report.is_sample {
-        lines.push("the source is too large or too slow for a test, so this is only a part".to_owned());
+        lines.push("the backend is too large or too slow to test in full, so this is only a sample".to_owned());
     } else if report.problems.is_empty() && !report.is_complete {
-        lines.push("the source answers; others get their accounts with their first login".to_owned());
+        lines.push("the backend is reachable; accounts for other users are created at their first login".to_owned());
     }
+
     let problems: Vec<String> = report.problems.iter().map(Text::to_string).collect();
     Printout::from_iter(lines).with_failure((!problems.is_empty()).then(|| problems.join("; ")))
 }
 
-/// The stored sources.
+/// Loads the stored backend configuration.
 ///
 /// # Errors
-/// If their secrets cannot be read now. A change would lose them.
+/// Fails if the backends' secrets are currently unreadable, because writing the configuration back would lose them.
 async fn stored(cx: Call<'_>) -> Result<Settings, OpsError> {
     let mut values = Values::default();
     for (name, held) in cx.properties.effective_values().await? {
-        if let Some(why) = held.problem.filter(|_| Settings::PROPERTIES.contains(&name)) {
+        if let Some(why) = held.problem
+            && Settings::PROPERTIES.contains(&name)
+        {
             return Err(OpsError::Refused(why));
         }
         values.0.insert(name, held.value);
@@ -328,7 +332,7 @@ async fn stored(cx: Call<'_>) -> Result<Settings, OpsError> {
     Ok(values.read())
 }
 
-/// Finds a source other than the host's own accounts.
+/// Looks up an external backend. The `local` pseudo-backend is never matched.
 fn find<'a>(hosts: &'a Hosts, host: &str, name: &str) -> Result<&'a SourceConfig, OpsError> {
     let found = hosts
         .get(host)
@@ -348,7 +352,7 @@ impl From<SourceError> for OpsError {
     }
 }
 
-/// Whether a host has a source with this name.
+/// Returns whether a host has an external backend with this name.
 pub async fn exists(cx: Call<'_>, host: &str, name: &str) -> Result<bool, OpsError> {
     Ok(find(&stored(cx).await?.by_host(), host, name).is_ok())
 }

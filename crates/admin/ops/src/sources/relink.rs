@@ -3,20 +3,20 @@
 use super::{entry, find, stored};
 use crate::operation::prelude::*;
 
-/// Link an account, with its data and role, to the user who now has its name in a source.
+/// Link an account, with its data and role, to the user who now has its name in an authentication backend.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RelinkSource {
     /// Domain of the host.
     pub host: String,
-    /// Name of the source.
+    /// Backend name.
     pub name: String,
     /// The account to link, such as kim@example.org.
     #[arg(long, value_name = "ACCOUNT")]
     pub account: Option<String>,
-    /// The user's exact name in the source, if it is spelled differently.
+    /// The user's exact name in the backend, if it is spelled differently.
     #[arg(long = "user", value_name = "NAME")]
     pub person: Option<String>,
-    /// Relink all accounts of a rebuilt source whose IDs have changed.
+    /// Relink all accounts whose IDs changed when the backend was rebuilt.
     #[serde(default)]
     #[arg(long)]
     pub all: bool,

@@ -1,4 +1,4 @@
-//! Tests of translations, and of the texts in the source code.
+//! Tests for translation, and lints for the translatable strings in the source code.
 
 mod sources;
 mod untranslated;
@@ -13,7 +13,7 @@ fn values_replace_their_placeholders() {
     assert_eq!(filled("{0}{0}", &[&"a"]), "aa");
     assert_eq!(filled("none", &[&"a"]), "none");
     assert_eq!(filled("{7} is none, and {0", &[&"a"]), " is none, and a");
-    assert_eq!(filled("{0}", &[&"{0}"]), "{0}", "a value is no text");
+    assert_eq!(filled("{0}", &[&"{0}"]), "{0}", "values must not be interpolated again");
 }
 
 #[test]
@@ -48,7 +48,7 @@ async fn a_text_is_translated_to_the_language_of_its_task() {
     });
     let expected = ("Konten", "Anmelden".to_owned(), "2 Sitzungen".to_owned());
     assert_eq!(german.await, expected);
-    assert_eq!(t("Accounts"), "Accounts", "and nowhere else");
+    assert_eq!(t("Accounts"), "Accounts", "the locale must not outlive its scope");
     assert_eq!(t("Read##verb"), "Read");
 }
 

@@ -1,4 +1,4 @@
-//! Tests that read all templates and source files: translations have the placeholders of the texts that are used.
+//! Extracts translatable strings from all templates and source files, and checks them against the catalogs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 
 use crate::language::{LANGUAGES, Language, catalog};
 
-/// A text that is translated.
+/// An occurrence of a translatable string.
 struct UsedText {
     file: String,
     /// The function or filter that translates it.
@@ -16,7 +16,7 @@ struct UsedText {
     text: String,
 }
 
-/// Functions and filters of the console that translate a text, with the number of values that they insert.
+/// The console's translation functions and filters, with the number of placeholders each one fills.
 const TRANSLATORS: [(&str, usize); 7] = [
     ("t", 0),
     ("t1", 1),
@@ -27,31 +27,31 @@ const TRANSLATORS: [(&str, usize); 7] = [
     ("Label", 0),
 ];
 
-/// Macro and type for the messages of all crates.
+/// The macro and type that declare translatable messages in any crate.
 const MESSAGES: [&str; 2] = ["text!", "StaticText"];
 
-/// The non-test files with this extension in a folder of the repository: path and contents.
+/// Returns the path and contents of each file with `extension` under a repository directory, excluding test code.
 pub(super) fn files(folder: &str, extension: &str) -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let (mut folders, mut found): (Vec<PathBuf>, _) = (vec![root.join(folder)], Vec::new());
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("the repository is there") {
-            let path = entry.expect("a file").path();
+        for entry in fs::read_dir(&folder).expect("readable source directory") {
+            let path = entry.expect("readable directory entry").path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if path.is_dir() && name != "tests" {
                 folders.push(path);
             } else if path.extension().is_some_and(|it| it == extension) && !name.ends_with("tests.rs") {
-                let mut text = fs::read_to_string(&path).expect("a text");
+                let mut text = fs::read_to_string(&path).expect("readable UTF-8 file");
                 text.truncate(text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()));
                 found.push((path.display().to_string(), text));
             }
         }
     }
-    assert!(!found.is_empty(), "{folder} has no file of kind {extension}");
+    assert!(!found.is_empty(), "no .{extension} files in {folder}");
     found
 }
 
-/// Reads a string literal that begins after its opening quotation mark. Returns its contents and the text after it.
+/// Parses a string literal, starting just after its opening quote. Returns its contents and the remaining input.
 pub(super) fn literal(text: &str) -> (String, &str) {
     let (mut content, mut letters) = (String::new(), text.chars());
     loop {
@@ -64,24 +64,24 @@ pub(super) fn literal(text: &str) -> (String, &str) {
                 None => {}
             },
             Some(letter) => content.push(letter),
-            None => panic!("a string without an end: {text}"),
+            None => panic!("unterminated string literal: {text}"),
         }
     }
 }
 
-/// Whether the code before a name belongs to the name.
+/// Returns whether `code` ends mid-identifier, in which case a name that follows is only a suffix.
 fn ends_with_letter(code: &str) -> bool {
     code.ends_with(|last: char| last.is_alphanumeric() || last == '_')
 }
 
-/// Whether a string after this code is translated.
+/// Returns whether a string literal that follows `before` is the argument of a translation call.
 pub(super) fn is_translated(before: &str) -> bool {
     let call = before.trim_end().strip_suffix('(').unwrap_or_default();
     let mut names = TRANSLATORS.iter().map(|(name, _)| *name).chain(MESSAGES);
     names.any(|name| call.strip_suffix(name).is_some_and(|before| !ends_with_letter(before)))
 }
 
-/// All strings that are the first argument of this function, outside of comments.
+/// Returns the string literals passed as the first argument to `function`, ignoring comments.
 fn arguments(code: &str, function: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (position, call) in code.match_indices(&format!("{function}(")) {
@@ -95,7 +95,7 @@ fn arguments(code: &str, function: &str) -> Vec<String> {
     found
 }
 
-/// Texts of the console's templates and source files.
+/// Collects the translatable strings in the console's templates and source files.
 fn console_texts() -> Vec<UsedText> {
     let mut all = Vec::new();
     for (file, html) in files("web/templates", "html") {
@@ -121,19 +121,19 @@ fn console_texts() -> Vec<UsedText> {
     all
 }
 
-/// Labels and descriptions of the properties that a file declares.
+/// Extracts the labels and descriptions of the properties declared in `code`.
 fn property_texts(code: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (position, start) in code.match_indices("\n    #[property(") {
         let attribute = &code[position + start.len()..];
-        let mut rest = &attribute[..attribute.find(")]\n").expect("an attribute ends")];
+        let mut rest = &attribute[..attribute.find(")]\n").expect("attribute should be closed")];
         let mut literals = Vec::new();
         while let Some((_, string)) = rest.split_once('"') {
             let (text, behind) = literal(string);
             literals.push(text);
             rest = behind;
         }
-        // Name and label. Without a third text, the first paragraph of the comment is the description.
+        // If the attribute has only a name and a label, the doc comment's first paragraph is the description.
         if literals.len() == 2 {
             let above = code[..position]
                 .lines()
@@ -148,7 +148,7 @@ fn property_texts(code: &str) -> Vec<String> {
     found
 }
 
-/// All texts that need a translation, each with a file that uses it.
+/// Maps every translatable string to one file that uses it.
 fn used_texts() -> BTreeMap<String, String> {
     let messages = files("crates", "rs").into_iter().flat_map(|(file, code)| {
         let texts = MESSAGES.iter().flat_map(|function| arguments(&code, function));
@@ -165,7 +165,7 @@ fn translations() -> impl Iterator<Item = &'static Language> {
     LANGUAGES.iter().skip(1)
 }
 
-/// The distinct texts between two characters.
+/// Returns the distinct substrings enclosed by `begin` and `end`.
 fn between(text: &str, begin: char, end: char) -> BTreeSet<&str> {
     let parts = text.split(begin).skip(1);
     parts
@@ -173,7 +173,7 @@ fn between(text: &str, begin: char, end: char) -> BTreeSet<&str> {
         .collect()
 }
 
-/// A missing translation is no fault: the page shows the English text. This lists what translators have to do.
+/// Prints a to-do list for translators. Never fails, because missing translations fall back to English.
 #[test]
 fn missing_and_unused_translations_are_listed() {
     let used = used_texts();
@@ -203,10 +203,10 @@ fn every_translation_has_the_placeholders_and_forms_of_its_text() {
 #[test]
 fn texts_of_the_console_have_typographic_apostrophes() {
     for UsedText { file, text, .. } in console_texts() {
-        // The attributes of HTML tags have straight ones.
+        // Skip HTML tags, whose attributes use straight quotes.
         let mut parts = text
             .split('<')
-            .map(|part| part.split_once('>').map_or(part, |(_, behind)| behind));
+            .map(|part| part.split_once('>').map_or(part, |(_, after)| after));
         assert!(!parts.any(|part| part.contains('\'')), "{file}: {text:?}");
     }
 }
@@ -215,14 +215,14 @@ fn texts_of_the_console_have_typographic_apostrophes() {
 fn every_text_of_the_console_fits_the_function_that_translates_it() {
     for UsedText { file, by, text } in console_texts() {
         let found = TRANSLATORS.iter().find(|(name, _)| *name == by);
-        let (_, count) = found.unwrap_or_else(|| panic!("{file}: {by} does not translate texts"));
+        let (_, count) = found.unwrap_or_else(|| panic!("{file}: {by} is not a translation function"));
         let numbers: Vec<String> = (0..*count).map(|number| number.to_string()).collect();
         let is_complete = between(&text, '{', '}')
             .into_iter()
             .eq(numbers.iter().map(String::as_str));
         assert!(
             is_complete,
-            "{file}: {by} inserts {count} values, but {text:?} has other placeholders"
+            "{file}: {by} takes {count} values, which does not match the placeholders in {text:?}"
         );
         let forms = if by.starts_with('n') { 2 } else { 1 };
         assert_eq!(text.split('|').count(), forms, "{file}: {text:?}");

@@ -1,8 +1,8 @@
-//! Tests that no page shows a text that is not translated.
+//! Checks that all user-visible text goes through translation.
 
 use super::sources::{files, is_translated, literal};
 
-/// Texts that are not translated: names, and examples of input.
+/// Strings that are deliberately untranslated: proper names and example input.
 const NAMES: [&str; 13] = [
     "ACME",
     "Hearth",
@@ -19,20 +19,20 @@ const NAMES: [&str; 13] = [
     "-----BEGIN PRIVATE KEY-----",
 ];
 
-/// HTML attributes whose values users read.
+/// HTML attributes with user-visible values.
 const READABLE_ATTRIBUTES: [&str; 5] = ["aria-label", "placeholder", "title", "alt", "data-label"];
 
-/// Code before strings that users do not read: reasons for developers, and constants for protocols. A constant for users
-/// is a `Label`.
+/// Code that precedes internal strings, such as developer messages and protocol constants. User-visible constants use
+/// `Label`.
 const UNREAD: [&str; 3] = ["expect(", "reason =", ": &str ="];
 
 #[test]
 fn templates_have_no_untranslated_text() {
     for (file, html) in files("web/templates", "html") {
         let mut texts = untranslated_texts(&html);
-        // The title of a page ends with a name.
+        // Page titles end with a dash and the product name.
         texts.retain(|text| !NAMES.contains(&text.trim_start_matches(['–', '@', ' '])));
-        assert!(texts.is_empty(), "{file} shows {texts:?}");
+        assert!(texts.is_empty(), "untranslated text in {file}: {texts:?}");
     }
 }
 
@@ -47,7 +47,7 @@ fn source_files_have_no_untranslated_sentence() {
     assert!(found.is_empty(), "{found:#?}");
 }
 
-/// Whether a text has at least two words in lower case.
+/// Returns whether `text` looks like prose: at least two alphabetic words that are not all caps.
 fn is_sentence(text: &str) -> bool {
     let is_word = |word: &&str| {
         let letters = word.trim_end_matches(['.', ',', ':', ';']);
@@ -61,7 +61,7 @@ fn is_unread(before: &str) -> bool {
     statement.contains("tracing::") || UNREAD.iter().any(|code| before.trim_end().ends_with(code))
 }
 
-/// All strings of a Rust file, each with the code before it.
+/// Returns every string literal in a Rust file, paired with the code that precedes it.
 fn strings(code: &str) -> Vec<(&str, String)> {
     let (mut found, mut at) = (Vec::new(), 0);
     while let Some(next) = code[at..].find(['"', '/', '\'']) {
@@ -83,7 +83,7 @@ fn strings(code: &str) -> Vec<(&str, String)> {
     found
 }
 
-/// Texts in a template outside of expressions, which are therefore not translated.
+/// Returns the visible text outside a template's expressions, which bypasses translation.
 fn untranslated_texts(template: &str) -> Vec<String> {
     let mut html = String::new();
     let mut rest = template;
@@ -93,11 +93,12 @@ fn untranslated_texts(template: &str) -> Vec<String> {
             Some('{') => "}}",
             Some('%') => "%}",
             Some('#') => "#}",
-            _ => panic!("a brace of its own: {behind}"),
+            _ => panic!("stray brace: {behind}"),
         };
         rest = after_expression(&behind[1..], end);
     }
     html += rest;
+
     let (mut words, mut is_code) = (Vec::new(), false);
     for part in html.split('<') {
         let (tag, text) = part.split_once('>').unwrap_or(("", part));
@@ -116,11 +117,11 @@ fn untranslated_texts(template: &str) -> Vec<String> {
     words
 }
 
-/// The text after an expression. Strings in the expression may contain anything.
+/// Returns the input after the closing delimiter `end`, ignoring delimiters inside string literals.
 fn after_expression<'a>(text: &'a str, end: &str) -> &'a str {
     let mut rest = text;
     loop {
-        let (quote, stop) = (rest.find('"'), rest.find(end).expect("an expression has an end"));
+        let (quote, stop) = (rest.find('"'), rest.find(end).expect("expression should be closed"));
         match quote {
             Some(quote) if quote < stop => rest = literal(&rest[quote + 1..]).1,
             _ => return &rest[stop + end.len()..],

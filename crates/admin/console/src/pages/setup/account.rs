@@ -1,4 +1,4 @@
-//! `/setup/account`: creation of the first administrator.
+//! `/setup/account`: creates the first administrator.
 
 use askama::Template;
 use axum::{
@@ -36,7 +36,7 @@ struct Page<'a> {
     error: Option<String>,
 }
 
-/// An error, by the field that it belongs to.
+/// A form error. The variant identifies the field that displays it.
 enum FormError {
     Name(String),
     Password(String),
@@ -50,7 +50,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     }
 }
 
-/// Creates the administrator, logs the browser in, and makes the first invitation.
+/// Creates the administrator, logs them in, and creates their first invitation.
 pub(crate) async fn make_owner(State(console): State<Console>, request: Request) -> Response {
     let client = request_checks::client(&request);
     let step = match Step::read(&console, request).await {
@@ -65,6 +65,7 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
         )
         .await;
     }
+
     let (address, password) = match parse_form(&step.form) {
         Ok(values) => values,
         Err(wrong) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(wrong)).await,
@@ -75,6 +76,7 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
         Err(OpsError::AlreadySetUp) => return Redirect::to("/login").into_response(),
         Err(error) => return show(&step, error_page::status(&error), Some(form_error(&error))).await,
     }
+
     let mut response = Redirect::to("/welcome").into_response();
     let used = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
     let mut cookies: Vec<_> = used.map(|cookie| cookie.unset(channel)).into();
@@ -99,7 +101,7 @@ fn parse_form(form: &Fields) -> Result<(String, Password), FormError> {
     let name = form.get("name");
     if name.is_empty() {
         return Err(FormError::Name(
-            t("choose a name: the part of the address before the @").to_owned(),
+            t("choose a username (the part of the JID before the @)").to_owned(),
         ));
     }
     Ok((
@@ -118,7 +120,7 @@ fn form_error(error: &OpsError) -> FormError {
             jid,
         )),
         OpsError::LooksLike { other } => FormError::Name(t1(
-            "this name looks like {0}, which already exists: choose another one",
+            "this name resembles the existing account {0}; choose a different one",
             other,
         )),
         OpsError::NoAccountAddress(_) | OpsError::NoHost { .. } => FormError::Name(text),

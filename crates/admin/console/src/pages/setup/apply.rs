@@ -1,4 +1,4 @@
-//! The end of the choices: they are put into effect, after a restart if one is needed.
+//! Applies the wizard's choices, restarting the server if necessary.
 
 use askama::Template;
 use axum::{
@@ -23,6 +23,7 @@ struct RestartPage<'a> {
     script: &'static str,
 }
 
+/// Shown when the configuration file cannot be written and has to be edited manually.
 #[derive(Template)]
 #[template(path = "setup_by_hand.html")]
 struct ByHandPage {
@@ -33,7 +34,7 @@ struct ByHandPage {
     lines: String,
 }
 
-/// Puts the choices into effect. The response leads to the last step.
+/// Applies the choices and returns the next page: the account step, a restart notice or manual instructions.
 pub(super) async fn apply(step: &Step) -> Result<Response, OpsError> {
     Ok(match step.console.setup.apply(&step.grant).await? {
         Applied::Holds => Redirect::to("/setup/account").into_response(),

@@ -1,4 +1,4 @@
-//! `/setup/database`: choice of the database, with a test.
+//! `/setup/database`: selects and tests the database.
 
 use std::fmt::Write as _;
 
@@ -24,10 +24,11 @@ struct Page<'a> {
     style: &'static str,
     icon: &'static str,
     form_token: &'a str,
+    /// Describes the current database.
     now: String,
-    /// Number of accounts in the database in use.
+    /// Number of accounts in the current database.
     accounts: u64,
-    /// Whether they may stay behind.
+    /// Whether the user agreed to switch databases without those accounts.
     leaves_accounts: bool,
     fixed_by: Option<String>,
     kind: &'a str,
@@ -46,7 +47,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     }
 }
 
-/// Tests the database. If the test succeeds and the user wants to continue, applies all choices.
+/// Tests the database and, unless the test fails or only a test was requested, applies all choices.
 pub(crate) async fn choose(State(console): State<Console>, request: Request) -> Response {
     let step = match Step::read(&console, request).await {
         Ok(step) => step,
@@ -55,6 +56,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     if !step.is_own() {
         return show(&step, StatusCode::FORBIDDEN, Vec::new(), Some(FORM_EXPIRED.to_string())).await;
     }
+
     let setup = &console.setup;
     let is_test = step.form.raw("do") == "check";
     let url = match url(&step.form) {
@@ -83,6 +85,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     } else if is_test {
         return show(&step, StatusCode::OK, Vec::new(), None).await;
     }
+
     let leaves_accounts = step.form.is_set("leave");
     let chosen = setup
         .choose_database(&step.grant, url.as_deref(), leaves_accounts)
@@ -105,7 +108,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     }
 }
 
-/// The database URL that a form describes. `None`: keep the database in use.
+/// Builds the database URL from the form. Returns `None` if the current database should be kept.
 fn url(form: &Fields) -> Result<Option<String>, &'static str> {
     let scheme = match form.raw("kind") {
         "postgres" => "postgres",
@@ -122,12 +125,14 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
             Err(t("this URL does not match the database type selected above"))
         };
     }
+
     if server.is_empty() || server.contains(['/', '?', '#', '@', ' ']) {
         return Err(t("enter the database server, such as db.example.org or 192.0.2.7:5432"));
     }
     if name.is_empty() || user.is_empty() {
-        return Err(t("enter the name of the database, and its user"));
+        return Err(t("enter the database name and user"));
     }
+
     let mut url = format!("{scheme}://{}", percent(&user));
     if !form.raw("password").is_empty() {
         let _ = write!(url, ":{}", percent(form.raw("password")));
@@ -159,7 +164,7 @@ async fn show(step: &Step, status: StatusCode, findings: Vec<Finding>, error: Op
         server: &form.get("server"),
         name: &form.get("name"),
         user: &form.get("user"),
-        // The password is kept for the next press of a button.
+        // Echo the password so that it need not be retyped after a test.
         password: form.raw("password"),
         findings,
         error,

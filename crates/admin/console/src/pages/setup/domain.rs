@@ -1,4 +1,4 @@
-//! `/setup/domain`: choice of the domain, with a check of DNS, ports and certificate.
+//! `/setup/domain`: selects the domain and checks its DNS records, ports and certificate.
 
 use askama::Template;
 use axum::{
@@ -25,9 +25,9 @@ struct Page<'a> {
     form_token: &'a str,
     domain: &'a str,
     fixed_by: Option<String>,
-    /// The database in use.
+    /// Describes the current database.
     database: String,
-    /// Results that need attention.
+    /// Check results that need attention.
     findings: Vec<Finding>,
     passed: Vec<Finding>,
     error: Option<String>,
@@ -40,7 +40,8 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     }
 }
 
-/// Checks the domain, or chooses it. Most people keep the database, so the next step is the account.
+/// Checks or selects the domain. Most installations keep the current database, so the database step is skipped unless
+/// requested.
 pub(crate) async fn choose(State(console): State<Console>, request: Request) -> Response {
     let step = match Step::read(&console, request).await {
         Ok(step) => step,
@@ -49,6 +50,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     if !step.is_own() {
         return show(&step, StatusCode::FORBIDDEN, Vec::new(), Some(FORM_EXPIRED.to_string())).await;
     }
+
     let (setup, domain) = (&console.setup, step.form.get("domain"));
     if step.form.raw("do") == "check" {
         return match setup.check_domain(&step.grant, &domain).await {
@@ -56,6 +58,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
             Err(error) => refuse(&step, &error).await,
         };
     }
+
     match setup.choose_domain(&step.grant, &domain).await {
         Ok(domain) => {
             let next = match step.form.raw("do") {

@@ -1,5 +1,6 @@
-//! `/setup`: the initial setup, from the token on the terminal to the first administrator. Users can go back and reload
-//! every step. Once there is an administrator, these pages lead to the login.
+//! `/setup`: the first-run wizard, from entering the setup token to creating the first administrator.
+//!
+//! Every step can be reloaded or revisited. Once an administrator exists, these pages redirect to the login page.
 
 pub(crate) mod account;
 mod apply;
@@ -27,12 +28,12 @@ use crate::{
     request_checks,
 };
 
-/// A request to a page of the setup.
+/// A request for one step of the wizard.
 pub(super) struct Step<G = Grant<SetupToken>> {
     pub(super) console: Console,
     pub(super) headers: HeaderMap,
     client: IpAddr,
-    /// `()` on the page that asks for the token.
+    /// Proof that the setup token was verified, or `()` on the page that asks for it.
     grant: G,
     pub(super) form: Fields,
     /// CSRF token for the form.
@@ -40,7 +41,7 @@ pub(super) struct Step<G = Grant<SetupToken>> {
 }
 
 impl Step {
-    /// Reads a request that needs the correct token.
+    /// Parses a request and verifies its setup token, redirecting to the first step if the token is invalid.
     async fn read(console: &Console, request: Request) -> Result<Self, Response> {
         let step = Step::<()>::open(console, request).await?;
         let token = Cookie::Setup.read(&step.headers, console.channel).unwrap_or_default();
@@ -59,7 +60,7 @@ impl Step {
 }
 
 impl Step<()> {
-    /// Reads a request without checking the token. Fails if there is an administrator.
+    /// Parses a request without verifying the setup token. Fails if an administrator already exists.
     async fn open(console: &Console, request: Request) -> Result<Self, Response> {
         match console.setup.is_open().await {
             Ok(true) => {}
@@ -69,7 +70,7 @@ impl Step<()> {
         let Some(client) = request_checks::client(&request) else {
             return Err(error_page::bare(
                 StatusCode::FORBIDDEN,
-                t("The address of this client is unknown."),
+                t("Could not determine your IP address."),
             ));
         };
         let (parts, form) = auth::read_form(request).await?;
@@ -86,8 +87,8 @@ impl Step<()> {
 }
 
 impl<G> Step<G> {
-    /// The domain in the form, or else the one that was chosen in the first step. A cookie keeps it, because the server
-    /// may have restarted since. Empty if there is neither.
+    /// Returns the submitted domain, falling back to the one chosen in the first step, or an empty string. That choice
+    /// is stored in a cookie so that it survives a server restart.
     fn domain(&self) -> String {
         let typed = self.form.get("domain");
         if !typed.is_empty() {
@@ -97,7 +98,7 @@ impl<G> Step<G> {
         Fields::parse(format!("domain={}", kept.unwrap_or_default()).as_bytes()).get("domain")
     }
 
-    /// Whether the form's CSRF token belongs to this browser.
+    /// Returns whether the form's CSRF token matches this browser's cookie.
     fn is_own(&self) -> bool {
         cookies::is_own_form(&self.headers, self.console.channel, self.form.raw("csrf"))
     }

@@ -1,4 +1,4 @@
-//! `/setup`: the token from the server's terminal. The terminal prints a link with it.
+//! `/setup`: verifies the setup token, which the server prints to its terminal as part of a link.
 
 use askama::Template;
 use axum::{
@@ -26,7 +26,7 @@ struct Page<'a> {
     error: Option<&'static str>,
 }
 
-/// The form for the token. A link with the token leads to the first step.
+/// Shows the token form, or goes straight to the first step if the URL contains a valid token.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
     match Step::open(&console, request).await {
@@ -49,7 +49,7 @@ pub(crate) async fn begin(State(console): State<Console>, request: Request) -> R
     enter(&step, &token).await
 }
 
-/// Checks the token, and stores it in a cookie for the next steps.
+/// Verifies the token and stores it in a cookie for the remaining steps.
 async fn enter(step: &Step<()>, token: &str) -> Response {
     let (setup, channel) = (&step.console.setup, step.console.channel);
     if let Err(error) = setup.admit(token, step.client).await {

@@ -1,14 +1,17 @@
-//! Mark of accounts whose data is not complete yet: a lock. It is set when the account is created, and removed in the
-//! last step of its import. If the import is interrupted, the next one finds the lock and stores the data again.
+//! Marks partially imported accounts with a lock, so that an interrupted import can be resumed.
 //!
-//! Nobody can log in meanwhile, so the user has no newer data that could be overwritten. The account is not deleted,
-//! because it may have got messages from others. An administrator who removes the lock keeps the account as it is.
+//! The lock is set when the account is created and removed in the final step of its import. If the import is
+//! interrupted, the next one finds the lock and stores the data again. The user cannot log in while the lock is set, so
+//! there is no newer data to overwrite.
+//!
+//! An incomplete account is never deleted, because it may already have received messages. An administrator can remove
+//! the lock to keep the account as it is.
 
 use storage::{AccountId, Lock, NewAccountData, StorageError};
 
 use crate::accounts::{Candidate, Importer};
 
-/// Reason of the lock. Administrators see it.
+/// Lock reason shown to administrators. It also identifies the lock, so the text must not change.
 const REASON: &str = "its import was not completed: import it again";
 
 pub(super) fn lock() -> Lock {
@@ -19,8 +22,10 @@ pub(super) fn lock() -> Lock {
 }
 
 impl Importer<'_> {
-    /// Finds an existing account whose import was interrupted. An unused account that a source has made becomes one: it
-    /// gets `data` and the mark.
+    /// Finds an existing account whose import was interrupted.
+    ///
+    /// An unused account created by an authentication backend also qualifies, after being populated with `data` and
+    /// marked incomplete.
     pub(super) async fn find_incomplete(
         &self,
         candidate: &Candidate,

@@ -1,9 +1,10 @@
-//! Export and import of accounts with all their data (XEP-0227). The module `xep0227` reads and writes the documents.
+//! Import and export of accounts with all their data (XEP-0227). The `xep0227` module handles the document format.
 //!
-//! Users without a password get an account without one. If the host has sources with passwords, one must have them.
+//! A user with no password gets a passwordless account. If the host has password-based authentication backends, such a
+//! user must exist in one of them.
 //!
-//! An account is refused only if its keys cannot be used, if no source has it, or if its name, roster or
-//! block list cannot be stored. Of all other data, an import leaves out what is not valid or not supported, and notes it.
+//! An account is rejected only if its keys are unusable, that backend lookup fails, or its username, roster or
+//! blocklist cannot be stored. Any other invalid or unsupported data is skipped and reported.
 
 mod incomplete;
 mod quotas;
@@ -15,10 +16,10 @@ use ops::prelude::*;
 use super::{ImportResult, Importer, OmittedData};
 use crate::xep0227::{Omissions, PORTABLE_MAX_BYTES, too_large};
 
-/// Export all data of one account as an XEP-0227 document.
+/// Export all of an account's data as an XEP-0227 document.
 ///
-/// Only for the command line on the server, because the document contains the account's SCRAM keys. If the response ends
-/// early, the document is not complete.
+/// Available only from the local command line, because the document contains the account's SCRAM keys. If the response
+/// ends prematurely, the document is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ExportAccount {
     /// Bare JID of the account.
@@ -49,14 +50,14 @@ impl Operation for ExportAccount {
     }
 }
 
-/// Add messages to the archive of an account. They keep their time, and are not delivered.
+/// Add messages to an account's archive. The messages keep their timestamps and are not delivered.
 ///
-/// Only for the command line on the server, which sends large archives in parts.
+/// Available only from the local command line, which uploads large archives in chunks.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ImportArchive {
     /// Bare JID of the account.
     pub jid: String,
-    /// An `archive` element of XEP-0227.
+    /// An XEP-0227 `archive` element.
     pub archive: String,
 }
 

@@ -1,22 +1,22 @@
-//! Quotas for imported rosters and block lists.
+//! Quotas for imported rosters and blocklists.
 
 use ops::OpsError;
 use storage::ListQuota;
 
 use super::Importer;
 
-/// Upper limits for an imported account. No server lets an account collect more items. Without its property, the size has
-/// an upper limit, too.
+/// Hard item limit for an imported account. No server lets an account accumulate more.
 const CONTACTS_MAX: usize = 100_000;
 const BLOCKED_MAX: usize = 100_000;
+/// Size limit that applies when the corresponding property is unavailable.
 const BYTES_MAX: usize = super::PORTABLE_MAX_BYTES;
 
-/// Quotas of one account.
+/// Per-account quotas that apply during an import.
 #[derive(Clone, Copy)]
 pub(super) struct ImportQuotas {
     pub(super) contacts: ListQuota,
     pub(super) blocked: ListQuota,
-    /// The property `roster.max_items`.
+    /// Value of `roster.max_items`, which an imported roster may exceed.
     pub(super) usual_contacts: usize,
 }
 

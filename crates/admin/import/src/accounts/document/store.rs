@@ -1,7 +1,8 @@
-//! Import of accounts with their data. One transaction stores many accounts with their rosters, block lists and vCards.
+//! Stores imported accounts and their data. Accounts are created in batches, in one transaction with their rosters,
+//! blocklists and vCards.
 //!
-//! An account with other data is created alone, right before that data is stored. If the server stops in between, the
-//! next import completes the account: see `incomplete`.
+//! An account with any other data is created on its own, immediately before that data is stored. If the server stops in
+//! between, the next import completes the account (see `incomplete`).
 
 use std::{mem, thread, time::Duration};
 
@@ -17,27 +18,27 @@ use crate::{
     xep0227::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large},
 };
 
-/// Contacts and blocked addresses that one transaction stores. Other writers wait for it.
+/// Maximum number of roster and blocklist rows per transaction, which bounds how long other writers are blocked.
 const ROWS_AT_ONCE: usize = 5000;
-/// Time between the IDs of offline messages and the creation of their account. All other messages of
-/// that time are in the database already, so none of them can get the same ID later.
+/// Offline message IDs are backdated to this long before the account's creation. Every other message from that time is
+/// already in the database, so none can claim the same ID later.
 const BEFORE_CREATION: Duration = Duration::from_secs(60);
 
-/// An account of a document that can be created.
+/// A validated account and its data, ready to be created.
 struct Prepared {
     candidate: Candidate,
     has_password: bool,
     is_sha_1_only: bool,
-    /// Names in the vCard.
+    /// Names extracted from the vCard.
     names: Option<PersonNames>,
     data: AccountData,
 }
 
-/// An account of a document: its address there, and the reason if it is refused.
+/// An account's JID as written in the document, and its validation result.
 type Entry = (String, Result<Prepared, OpsError>);
 
 impl Prepared {
-    /// Whether there is data that cannot be stored together with the account.
+    /// Returns whether the account has data that cannot be stored in the transaction that creates it.
     fn has_other_data(&self) -> bool {
         let AccountData {
             private,
@@ -49,7 +50,8 @@ impl Prepared {
         !(private.is_empty() && nodes.is_empty() && messages.is_empty() && archive.is_empty())
     }
 
-    /// The account's part of [`ROWS_AT_ONCE`]: all of them if it has other data, so that it is created alone.
+    /// Returns the account's cost against [`ROWS_AT_ONCE`]. An account with other data takes the whole budget, so that
+    /// it is created on its own.
     fn rows(&self) -> usize {
         if self.has_other_data() {
             return ROWS_AT_ONCE;
@@ -71,15 +73,16 @@ impl Prepared {
 }
 
 impl Importer<'_> {
-    /// Creates the accounts of a document. Existing accounts do not change, unless a source has made them and nobody has
-    /// used them yet.
+    /// Creates the accounts in a document. Existing accounts are left unchanged, unless an authentication backend
+    /// created them and they have never been used.
     pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
         if xml.len() > PORTABLE_MAX_BYTES {
             return Err(too_large().into());
         }
         let accounts = crate::xep0227::read(xml).map_err(OpsError::Record)?;
         let quotas = self.import_quotas().await?;
-        // Each password occupies a processor until its keys are derived.
+
+        // Key derivation is CPU-bound, so run one per CPU.
         let at_once = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
         let mut imported = ImportResult::default();
@@ -107,10 +110,10 @@ impl Importer<'_> {
         Ok(imported)
     }
 
-    /// Checks an account of a document.
+    /// Validates one account from a document.
     ///
     /// # Errors
-    /// If the database does not answer. Then there is no use in checking the others.
+    /// Fails only if the database is unavailable, in which case there is no point in checking the remaining accounts.
     async fn check_entry(
         &self,
         address: String,
@@ -127,22 +130,23 @@ impl Importer<'_> {
         }
     }
 
-    /// Checks an account and derives the keys of its password.
+    /// Validates an account and derives SCRAM keys from its password.
     async fn prepare(&self, address: &str, mut data: AccountData, quotas: ImportQuotas) -> Result<Prepared, OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.cx.host(jid.domain()).await?;
         let is_in_source = self.is_in_source(&jid, &data).await?;
+
         if data.has_name_as_password && !is_in_source {
             data.left_out.add(text!(
-                "the password, because it is the same as the account name: set a new one, or send the user a \
-                 password reset link"
+                "the password, because it is the same as the username: set a new one, or send the user a password \
+                 reset link"
             ));
         }
-        // COMPAT(Openfire, 5.1): after its change to PBKDF2, it exports old passwords as random characters.
+        // COMPAT(Openfire, 5.1): since its switch to PBKDF2, Openfire exports old passwords as random characters.
         let is_unusable = |password: &mut String| protocol::sasl::saslprep(password).is_err();
         if data.password.take_if(is_unusable).is_some() {
             data.left_out.add(text!(
-                "the password, because it is too long or has characters that are not allowed"
+                "the password, because it is too long or contains invalid characters"
             ));
         }
         if data.contacts.len() > quotas.usual_contacts {
@@ -150,6 +154,7 @@ impl Importer<'_> {
                 "space for new contacts, because the account already has more than roster.max_items allows"
             ));
         }
+
         let credentials = match &data.password {
             Some(password) => self.cx.authenticator.make_credentials(password).await?,
             None => data.credentials.clone(),
@@ -170,10 +175,10 @@ impl Importer<'_> {
         })
     }
 
-    /// Returns `true` if a user comes without a password because a source of accounts has it.
+    /// Returns `true` if the document has no password for this user because an authentication backend holds it.
     ///
     /// # Errors
-    /// If the sources of the host do not have the user, or do not answer.
+    /// Fails if the host's backends do not know the user or do not respond.
     async fn is_in_source(&self, jid: &Jid, data: &AccountData) -> Result<bool, OpsError> {
         let host = jid.domain();
         if data.has_password() || !self.cx.sources.can_look_up(host) {
@@ -182,13 +187,13 @@ impl Importer<'_> {
         match self.cx.authenticator.is_in_source(jid).await {
             Some(true) => Ok(true),
             Some(false) => Err(OpsError::Record(text!(
-                "no password or keys were given, and no source of {host} has this name"
+                "no password or keys were given, and no authentication backend on {host} has this user"
             ))),
-            None => Err(OpsError::Record(text!("a source of accounts did not answer"))),
+            None => Err(OpsError::Record(text!("an authentication backend did not respond"))),
         }
     }
 
-    /// Creates accounts, and adds the results to `imported` in the order of the document.
+    /// Creates a batch of accounts and adds the results to `imported` in document order.
     async fn create_entries(
         &self,
         entries: Vec<Entry>,
@@ -244,7 +249,7 @@ impl Importer<'_> {
         self.expects_archives || account.has_other_data()
     }
 
-    /// Stores the other data of a new or incomplete account, and adds the account to `imported`.
+    /// Stores the remaining data for a new or incomplete account and records the result in `imported`.
     async fn finish(
         &self,
         address: &str,
@@ -269,6 +274,7 @@ impl Importer<'_> {
             imported.created += 1;
             return Ok(());
         }
+
         let left_out = self.complete(id, &account.candidate, account.data, is_incomplete);
         let left_out = left_out.await?.into_texts().into_iter();
         imported.left_out.extend(left_out.map(|what| OmittedData {
@@ -283,8 +289,8 @@ impl Importer<'_> {
         Ok(())
     }
 
-    /// Stores the other data of an account, and removes the mark of an incomplete one. Returns notes about data that was
-    /// left out.
+    /// Stores an account's remaining data and removes the incomplete-import lock, if set. Returns notes on any omitted
+    /// data.
     async fn complete(
         &self,
         id: AccountId,
@@ -302,7 +308,7 @@ impl Importer<'_> {
         Ok(left_out)
     }
 
-    /// Stores what was not stored together with the account. An interrupted import may have stored a part of it.
+    /// Stores the data that was not part of account creation. An interrupted import may already have stored some of it.
     async fn store_other_data(&self, id: AccountId, jid: &Jid, data: AccountData) -> Result<Omissions, OpsError> {
         let mut left_out = data.left_out;
         let private = self.cx.storage.private();
@@ -324,10 +330,10 @@ impl Importer<'_> {
             return Ok(());
         }
         let Some(account) = self.cx.storage.accounts().get(id).await? else {
-            // It has been deleted meanwhile.
+            // The account was deleted concurrently.
             return Ok(());
         };
-        // The same messages get the same IDs again if the import is interrupted.
+        // IDs are deterministic, so retrying an interrupted import creates no duplicates.
         let first = account.created_at - BEFORE_CREATION;
         let times = (0..).map(|offset| first + Duration::from_micros(offset));
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
@@ -338,7 +344,7 @@ impl Importer<'_> {
     }
 }
 
-/// Turns the refusal of a single value into a note. Other errors concern all data.
+/// Records a rejected value as an omission. Errors that would affect all data are propagated.
 fn note_refusal(stored: Result<(), StorageError>, left_out: &mut Omissions) -> Result<(), OpsError> {
     match stored.map_err(OpsError::from) {
         Err(error) if !error.is_unavailable() => {

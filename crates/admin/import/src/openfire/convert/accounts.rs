@@ -1,4 +1,4 @@
-//! Accounts: passwords, locks, profiles, private data and offline messages.
+//! Converts accounts, including their passwords, locks, vCards, private XML and offline messages.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ use crate::{
     records::{Category, Part, Record, RecordKind},
 };
 
-/// Tables whose names are accounts, if those are in a directory or another database.
+/// Tables scanned for usernames when Openfire keeps its accounts in LDAP or an external database.
 const WITH_NAMES: [&str; 9] = [
     "ofpresence",
     "ofroster",
@@ -36,10 +36,10 @@ const WITH_NAMES: [&str; 9] = [
 /// Maximum length of a name, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 1000;
 
-/// What the accounts need of the server's settings.
+/// Facts about the converted accounts that determine later settings.
 #[derive(Default)]
 pub(super) struct Needs {
-    /// Whether an account has only keys for SCRAM-SHA-1.
+    /// Whether any account has SCRAM-SHA-1 keys but no recoverable password.
     pub(super) has_only_keys: bool,
     /// Number of contacts in the largest roster.
     pub(super) contacts: usize,
@@ -81,6 +81,7 @@ impl Converter<'_> {
             bookmarks: self.server_bookmarks()?,
             passwords: Passwords::new(data),
         };
+
         let named = self.named_administrators().into_iter();
         let administrators: Vec<_> = named.filter_map(|name| data.addresses.user_or_name(name)).collect();
         for name in self.users.clone() {
@@ -99,6 +100,7 @@ impl Converter<'_> {
             self.add(record)?;
             data.progress.advance(1);
         }
+
         for (index, category) in [
             (&tables.flags, Category::Locks),
             (&tables.values, Category::Values),
@@ -122,7 +124,7 @@ impl Converter<'_> {
                 Some(name) => drop(self.users.insert(name)),
                 None => self.lose(
                     Category::Accounts,
-                    text!("its name is not valid"),
+                    text!("invalid name"),
                     row.place(row.text("username")),
                 ),
             }
@@ -131,6 +133,7 @@ impl Converter<'_> {
         if self.has_only_own_users() {
             return Ok(());
         }
+
         let columns = WITH_NAMES
             .map(|table| (table, "username"))
             .into_iter()
@@ -157,7 +160,7 @@ impl Converter<'_> {
         let jid = Jid::from_parts(Some(name), self.data.addresses.host(), None).map_err(Text::untranslated)?;
         let rows = tables.users.take(name)?;
         for other in rows.iter().skip(1) {
-            let why = text!("the name duplicates another one after normalisation");
+            let why = text!("duplicate username after normalization");
             self.lose(Category::Accounts, why, other.place(other.text("username")));
         }
         let (user, place) = (rows.first(), || name.to_owned());
@@ -165,29 +168,35 @@ impl Converter<'_> {
             let text = user.map_or("", |user| user.text(column));
             self.text(text.trim(), NAME_BYTES_MAX, Category::Accounts, &place)
         });
+
         let scram = tables.scram.take(name)?;
-        let password = user
-            .filter(|_| passwords::are_used(self.data))
-            .map(|user| tables.passwords.of(user, &scram));
-        let source = sources.of_accounts().filter(|_| !matches!(password, Some(Ok(_))));
+        let password = match user {
+            Some(user) if passwords::are_used(self.data) => Some(tables.passwords.of(user, &scram)),
+            _ => None,
+        };
+        let backend = match &password {
+            Some(Ok(_)) => None,
+            _ => sources.of_accounts(),
+        };
         let mut parts = vec![Part::Account {
             display_name: full_name.clone(),
-            source: source.map(str::to_owned),
+            source: backend.map(str::to_owned),
         }];
         match password {
             Some(Ok(password)) => parts.push(password),
-            _ if source.is_some() => {}
+            _ if backend.is_some() => {}
             Some(Err(why)) => self.lose(Category::Passwords, why, place()),
             None => self.lose(
                 Category::Passwords,
-                text!("Openfire checks this password in another system: add a source of accounts"),
+                text!("Openfire verifies this password externally: add an authentication backend"),
                 place(),
             ),
         }
+
         for flag in tables.flags.take(name)? {
             parts.extend(self.lock(&flag, name));
         }
-        // The others are choices in Openfire's console.
+        // `console.*` properties are preferences for Openfire's admin console.
         let values = tables
             .values
             .take(name)?
@@ -210,6 +219,7 @@ impl Converter<'_> {
         }
         self.nodes_of_account(&jid, &mut tables.nodes, &mut parts)?;
         tables.bookmarks.add_to(name, &mut parts);
+
         let logout = tables
             .logouts
             .take(name)?
@@ -229,14 +239,14 @@ impl Converter<'_> {
             return None;
         }
         if flag.time("starttime").is_some_and(|start| start > Timestamp::now()) {
-            let why = text!("the lock begins in the future: import again after it begins, or lock the account");
+            let why = text!("the lock starts in the future: import again after it starts, or lock the account manually");
             self.lose(Category::Locks, why, name.to_owned());
             return None;
         }
         Some(Part::Lock { until })
     }
 
-    /// Openfire keeps the name and the mail address beside the vCard. This server has them in it.
+    /// Builds the vCard, merging in the full name and email address that Openfire stores separately.
     fn vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
         let stored =
             row.and_then(|row| self.xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.place(name)));
@@ -252,13 +262,13 @@ impl Converter<'_> {
         if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
             card = card.child(new("EMAIL").child(new("INTERNET")).child(new("USERID").text(email)));
         } else if !card.to_xml().contains(email) {
-            let why = text!("the mail address in the vCard is used, and the account's mail address is left out");
+            let why = text!("the vCard's email address is used instead of the account's");
             self.differ(Category::Profiles, why, format!("{name}: {email}"));
         }
         (is_stored || !card.nodes.is_empty()).then(|| Part::Vcard { xml: card.to_xml() })
     }
 
-    /// Adds an element of private XML (XEP-0049).
+    /// Adds a private XML element (XEP-0049).
     pub(super) fn private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
         if element.is("storage", ns::OLD_BOOKMARKS) {
             return self.own_bookmarks(element, user, parts);
@@ -283,12 +293,13 @@ impl Converter<'_> {
         let Some(mut message) = message.filter(|it| matches!(it.kind, Kind::Message(_))) else {
             self.lose(
                 Category::OfflineMessages,
-                text!("it is not a well-formed message"),
+                text!("malformed message"),
                 place(),
             );
             return None;
         };
-        // This server says when the message came. The sender must not do that in its name.
+
+        // Hearth adds its own delay stamp, so drop any that the sender may have forged in the server's name.
         let is_ours = |child: &protocol::Child| child.attr("from").is_none_or(|from| from == account.domain());
         message
             .children
@@ -299,7 +310,7 @@ impl Converter<'_> {
             .time("creationdate")
             .filter(|at| *at < Timestamp::now())
             .unwrap_or(Timestamp::UNIX_EPOCH);
-        // The three IDs before it are for the copies of an archived message.
+        // The first three IDs in the block are reserved for the copies of an archived message.
         let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
         Some(Part::Offline {
             id,

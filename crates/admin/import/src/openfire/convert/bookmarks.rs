@@ -1,4 +1,4 @@
-//! Bookmarks of users (XEP-0048, XEP-0402), and those that the plugins Bookmarks and Client Control add for them.
+//! Converts users' own bookmarks (XEP-0048, XEP-0402) and those added by the Bookmarks and Client Control plugins.
 
 use std::collections::HashSet;
 
@@ -13,8 +13,8 @@ use protocol::{
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address, value_in};
 use crate::records::{Category, Part};
 
-/// The bookmarks of the plugins, each with whether a user's name is the nickname, and with the localparts that get it
-/// (`None`: all).
+/// Plugin-defined bookmarks. Each entry holds the bookmark, whether to use the user's full name as the nickname, and
+/// the recipients' localparts (`None` for all users).
 pub(super) struct ServerBookmarks(Vec<(Element, bool, Option<HashSet<String>>)>);
 
 impl Converter<'_> {
@@ -22,7 +22,7 @@ impl Converter<'_> {
     pub(super) fn own_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
         for element in storage.elements() {
             let mut element = element.clone();
-            // The plugins mark their bookmarks, and clients store them again with the mark.
+            // The plugins tag their bookmarks with this element, and clients write the tag back.
             element
                 .nodes
                 .retain(|node| !matches!(node, Node::Element(it) if it.name == "shared_bookmark"));
@@ -37,7 +37,7 @@ impl Converter<'_> {
         }
     }
 
-    /// Adds an item of XEP-0402.
+    /// Adds an XEP-0402 bookmark item.
     pub(super) fn bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<Part>) {
         let room = self
             .data
@@ -83,6 +83,7 @@ impl Converter<'_> {
                     continue;
                 }
             };
+
             let mut users = HashSet::new();
             for receiver in receivers.take(id)? {
                 let name = receiver.text("name");
@@ -93,7 +94,7 @@ impl Converter<'_> {
                         members
                             .take(name)?
                             .iter()
-                            .filter_map(|it| addresses.user_or_name(it.text("username"))),
+                            .filter_map(|member| addresses.user_or_name(member.text("username"))),
                     );
                 } else {
                     let why =
@@ -104,7 +105,7 @@ impl Converter<'_> {
             all.push((
                 element,
                 is_on("nameasnick"),
-                Some(users).filter(|_| !row.flag("isglobal")),
+                if row.flag("isglobal") { None } else { Some(users) },
             ));
         }
         Ok(ServerBookmarks(all))
@@ -112,7 +113,7 @@ impl Converter<'_> {
 }
 
 impl ServerBookmarks {
-    /// Adds those for a user who has no own bookmark with their address.
+    /// Adds the bookmarks that apply to `user`, except where the user has already bookmarked the same room or URL.
     pub(super) fn add_to(&self, user: &str, parts: &mut Vec<Part>) {
         let full_name = match parts.first() {
             Some(Part::Account { display_name, .. }) => display_name.clone(),
@@ -123,14 +124,15 @@ impl ServerBookmarks {
             let element = element
                 .clone()
                 .children_from((*is_name_nick && !full_name.is_empty()).then_some(nick));
-            if let Some(part) = bookmark(&element).filter(|_| users.as_ref().is_none_or(|users| users.contains(user))) {
+            let is_recipient = users.as_ref().is_none_or(|users| users.contains(user));
+            if is_recipient && let Some(part) = bookmark(&element) {
                 add_once(part, parts);
             }
         }
     }
 }
 
-/// The part for a child of `storage`; `None` for a room whose address is not valid.
+/// Converts a child of `storage`. Returns `None` for a room with an invalid JID.
 fn bookmark(element: &Element) -> Option<Part> {
     if element.name != "conference" {
         let address = element.get("url").unwrap_or(&element.name).to_owned();
@@ -151,7 +153,7 @@ fn bookmark(element: &Element) -> Option<Part> {
     })
 }
 
-/// Clients keep the same bookmark in several forms.
+/// Adds a bookmark unless it is already present. Clients store the same bookmark in several formats.
 fn add_once(new: Part, parts: &mut Vec<Part>) {
     let key = new.key();
     if !parts

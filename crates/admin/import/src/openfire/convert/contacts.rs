@@ -1,4 +1,5 @@
-//! Rosters (RFC 6121) and privacy lists (XEP-0016). Contacts from shared groups have no rows.
+//! Converts rosters (RFC 6121) and privacy lists (XEP-0016). Openfire stores no rows for contacts that come from shared
+//! groups.
 
 use i18n::{Text, text};
 use protocol::{Element, Jid, Kind, PresenceType, Stanza, jid::escaping::localpart};
@@ -31,7 +32,7 @@ impl<'a> ContactTables<'a> {
 }
 
 impl Converter<'_> {
-    /// Adds the roster and the block list of an account.
+    /// Adds an account's roster and blocklist to `parts`.
     pub(super) fn contacts(
         &mut self,
         account: &Jid,
@@ -64,24 +65,25 @@ impl Converter<'_> {
         let (addresses, written) = (&self.data.addresses, row.text("jid"));
         let place = || format!("{}: {written}", account.local().unwrap_or_default());
         let mut jid = addresses.jid(written).ok_or_else(invalid_address)?.to_bare();
-        // Applications write the name of a user alone, which looks like a domain.
+        // Some applications store a plain username, which parses as a domain.
         if jid.local().is_none() && addresses.service(&jid).is_none() && jid.domain() != addresses.host() {
             if let Some(user) = localpart(written).filter(|user| self.users.contains(user)) {
                 jid = Jid::from_parts(Some(&user), addresses.host(), None).map_err(|_| invalid_address())?;
                 self.differ(
                     Category::Contacts,
-                    text!("the address had no domain, so the host's domain was added"),
+                    text!("the JID had no domain, so the host's domain was added"),
                     place(),
                 );
             } else if !written.contains('.') {
-                return Err(text!("its address has no domain, and no account has this name"));
+                return Err(text!("the JID has no domain and matches no username"));
             }
         }
+
         let subscription = row.int("sub").unwrap_or(0);
         if jid == *account {
             return Err(text!("an account cannot be its own contact"));
         } else if subscription < 0 {
-            return Err(text!("it was being removed"));
+            return Err(text!("the contact was being removed"));
         }
         let (to, from) = (subscription & 1 != 0, subscription & 2 != 0);
         let request = (row.int("recv") == Some(1) && !from).then(|| {
@@ -92,6 +94,7 @@ impl Converter<'_> {
             let request = sent.unwrap_or_else(|| Stanza::presence(PresenceType::Subscribe));
             stored(&request.from(jid.clone()).to(account.clone()))
         });
+
         let mut names: Vec<String> = Vec::new();
         for group in groups.iter().filter_map(|group| group.filled("groupname")) {
             let group = self.text(group, NAME_BYTES_MAX, Category::Contacts, &place);
@@ -101,7 +104,7 @@ impl Converter<'_> {
         }
         let ask = row.int("ask") == Some(0) && !to;
         let name = self.text(row.text("nick"), NAME_BYTES_MAX, Category::Contacts, &place);
-        // Openfire's rosters do not show somebody who has only asked.
+        // Openfire hides roster items that represent nothing but a pending inbound request.
         let is_listed = request.is_none() || to || ask || !name.is_empty() || !names.is_empty();
         Ok(Part::Contact {
             jid: jid.to_string(),
@@ -115,11 +118,12 @@ impl Converter<'_> {
         })
     }
 
-    /// Adds the addresses that the default list blocks completely. Its items may lack their namespace.
+    /// Adds the JIDs that the default privacy list blocks unconditionally. Rules are accepted with or without a
+    /// namespace.
     fn block_list(&mut self, list: &Element, is_default: bool, parts: &mut Vec<Part>, place: &dyn Fn() -> String) {
         for rule in list.elements() {
             let value = rule.get("value").unwrap_or_default();
-            // Without the kinds of stanzas, or with all four, a rule is for all of them.
+            // A rule applies to every stanza if it names either no stanza kinds or all four.
             let is_block = is_default && rule.get("action") == Some("deny") && matches!(rule.elements().count(), 0 | 4);
             let place = || format!("{} {value}", place()).trim_end().to_owned();
             match rule.get("type") {
@@ -134,13 +138,13 @@ impl Converter<'_> {
                     });
                     let members: Vec<_> = members.map(|jid| Part::Blocked { jid }).collect();
                     parts.extend(members);
-                    let why = text!("a rule for a contact group was converted to blocks of its current members");
+                    let why = text!("a roster group rule was converted to individual blocks for the group's current members");
                     self.differ(Category::Blocked, why, place());
                 }
-                // The usual last rule: everything else is allowed.
+                // Ignore the customary fall-through rule that allows everything else.
                 None if rule.get("action") == Some("allow") => {}
                 _ => {
-                    let why = text!("this privacy list rule does not always block an address");
+                    let why = text!("the privacy list rule is not an unconditional block of a JID");
                     self.lose(Category::Blocked, why, place());
                 }
             }

@@ -1,4 +1,4 @@
-//! Groups, and the rosters that show them.
+//! Converts groups and their shared roster settings.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ impl Converter<'_> {
                 match user.filter(|user| self.users.contains(user)) {
                     Some(user) => *found.entry(user).or_default() |= row.flag("administrator"),
                     None => {
-                        let why = text!("this is not an account on this host");
+                        let why = text!("not an account on this host");
                         self.lose(
                             Category::Members,
                             why,
@@ -47,6 +47,7 @@ impl Converter<'_> {
         }
         self.lose_rest(&members, Category::Members, "groupname")?;
         self.add_deleted(RecordKind::Group)?;
+
         for name in groups.keys() {
             let values = values.take(name)?;
             let is_for_all = match value_in(&values, "sharedRoster.showInRoster") {
@@ -76,7 +77,8 @@ impl Converter<'_> {
         self.flush()
     }
 
-    /// The description and the source of each group. Of those in a directory, Openfire has only the names that it uses.
+    /// Returns each group's description and authentication backend, keyed by name. Externally managed groups are found
+    /// only if Openfire's tables refer to them.
     fn find_groups(&self, sources: &Sources) -> Result<BTreeMap<String, (String, Option<String>)>, Text> {
         let (tables, mut groups) = (&self.data.tables, BTreeMap::new());
         if self.data.properties.is_own("group") {
@@ -96,6 +98,7 @@ impl Converter<'_> {
         {
             return Ok(groups);
         }
+
         let mut names = Vec::new();
         for row in tables.all("ofgroupprop")? {
             names.push(row.text("groupname").to_owned());

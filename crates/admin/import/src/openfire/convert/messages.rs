@@ -1,7 +1,7 @@
-//! The history of rooms, and the archive of the Monitoring plugin.
+//! Converts room history and the Monitoring plugin's message archive.
 //!
-//! Messages are too many to remember each one. An import remembers a digest of each day instead, and skips the days that it
-//! knows. So messages that were deleted here do not come back.
+//! There are too many messages to track individually, so an import records one digest per day and skips the days it has
+//! already seen. This keeps a repeated import from restoring messages that were deleted in Hearth.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -20,26 +20,26 @@ use crate::{
     records::{Category, Message, MessageCopy, Record, RecordKind},
 };
 
-/// The tables, with the kind of their messages and their column of times.
+/// The message tables, each with its report category and timestamp column.
 const TABLES: [(&str, Category, &str); 2] = [
     ("ofmucconversationlog", Category::RoomMessages, "logtime"),
     ("ofmessagearchive", Category::Messages, "sentdate"),
 ];
-/// How far in the future a message may be dated.
+/// Maximum tolerated clock skew for messages dated in the future.
 const SKEW_MAX: Duration = Duration::from_secs(3_600);
-/// Size from which a batch of messages is sent, in bytes. They are stored in one transaction.
+/// Size at which a message batch is flushed. Each batch is stored in one transaction.
 const BATCH_BYTES: usize = 4 << 20;
-/// Maximum size of a text that becomes a message.
+/// Maximum body size for a message that is reconstructed from plain text.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// What a first pass over the messages finds.
+/// Results of the first pass over the message tables.
 #[derive(Default)]
 pub(super) struct Survey {
-    /// Number and digest of the messages of each day.
+    /// Message count and digest per category and day.
     days: BTreeMap<(Category, i64), (u64, u64)>,
-    /// Localparts of those who have written or got a message.
+    /// Localparts of senders and recipients. Collected only if Openfire has an external user provider.
     pub(super) users: BTreeSet<String>,
-    /// Time and nickname of the last change of the subject, by `roomID`.
+    /// Time and author nickname of each room's last subject change, keyed by `roomID`.
     pub(super) subjects: HashMap<String, (Timestamp, String)>,
 }
 
@@ -49,7 +49,7 @@ impl Survey {
     }
 }
 
-/// Whether the Monitoring plugin has recorded all messages, and the compliance archive is to do so now.
+/// Returns whether to enable the compliance archive, which replaces the Monitoring plugin's recording of all messages.
 pub(super) fn is_compliance(data: &Data) -> bool {
     !data.options.no_compliance && data.properties.is_true("conversation.messageArchiving")
 }
@@ -59,7 +59,7 @@ impl Converter<'_> {
         let (data, mut survey, has_all_users) = (self.data, Survey::default(), self.has_only_own_users());
         data.progress.begin(
             StaticText("counting messages"),
-            TABLES.iter().map(|it| data.tables.len(it.0)).sum(),
+            TABLES.iter().map(|(table, ..)| data.tables.len(table)).sum(),
         );
         for (table, category, time) in TABLES {
             data.tables.each(table, |row| {
@@ -78,8 +78,9 @@ impl Converter<'_> {
                 let (count, sum) = survey.days.entry((category, day_number(at))).or_default();
                 (*count, *sum) = (
                     *count + 1,
-                    sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|it| digest[it]))),
+                    sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|i| digest[i]))),
                 );
+
                 if row.get("subject").is_some() && row.filled("body").is_none() {
                     let last = survey.subjects.entry(row.text("roomid").to_owned()).or_default();
                     *last = std::mem::take(last).max((at, row.text("nickname").to_owned()));
@@ -87,7 +88,7 @@ impl Converter<'_> {
                 let parties = ["fromjid", "tojid"]
                     .into_iter()
                     .filter_map(|it| row.filled(it))
-                    .filter(|it| !has_all_users && it.contains('@'));
+                    .filter(|jid| !has_all_users && jid.contains('@'));
                 survey
                     .users
                     .extend(parties.filter_map(|jid| data.addresses.user_or_name(jid)));
@@ -107,9 +108,10 @@ impl Converter<'_> {
             self.batch.unchanged.extend(is_known.then_some((day.0, *count)));
             !is_known
         });
+
         for (table, category, time) in TABLES {
             data.progress.begin(category.label(), data.tables.len(table));
-            // The last time, and the number of rows that have had it.
+            // The previous row's timestamp and its index among consecutive rows with that timestamp.
             let mut same_time = (Timestamp::UNIX_EPOCH, 0);
             data.tables.each(table, |row| {
                 data.progress.advance(1);
@@ -120,7 +122,7 @@ impl Converter<'_> {
                 }
                 let converted = match category {
                     _ if at == Timestamp::UNIX_EPOCH || at > latest => {
-                        Err((text!("the timestamp is not valid"), row.place(table)))
+                        Err((text!("invalid timestamp"), row.place(table)))
                     }
                     Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
                     _ => self.archived_message(&row, is_recorded),
@@ -140,6 +142,7 @@ impl Converter<'_> {
                 }
             })?;
         }
+
         let days = survey
             .days
             .iter()
@@ -150,7 +153,7 @@ impl Converter<'_> {
 
     fn room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> Converted {
         let Some(room) = room else {
-            let why = text!("their room was temporary, or was destroyed");
+            let why = text!("the room was temporary or has been destroyed");
             return Err((why, format!("roomID {}", row.text("roomid"))));
         };
         let message = self.message_in(row, Category::RoomMessages, MessageType::Groupchat, &|| {
@@ -174,7 +177,8 @@ impl Converter<'_> {
         ))
     }
 
-    /// One row is for both parties, and for the compliance archive if `is_recorded`.
+    /// Converts a Monitoring plugin row into one copy per local party, plus one for the compliance archive if
+    /// `is_recorded`.
     fn archived_message(&mut self, row: &Row, is_recorded: bool) -> Converted {
         let addresses = &self.data.addresses;
         let place = || row.place(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
@@ -198,6 +202,7 @@ impl Converter<'_> {
         message
             .children
             .retain(|child| !child.is_in(ns::STANZA_IDS) || child.name() != "stanza-id");
+
         let account = |jid: &Jid| {
             addresses
                 .user(jid)
@@ -238,7 +243,7 @@ impl Converter<'_> {
             }
             message = message.from(from.clone()).to(occupant.unwrap_or(room));
         } else {
-            // Old versions of the plugin have the resources only in the stanza.
+            // Older plugin versions store the resources only in the stanza.
             message.from = message
                 .from
                 .filter(|it| it.bare_str() == from.bare_str())
@@ -266,7 +271,7 @@ impl Converter<'_> {
         }
     }
 
-    /// The message of a row. Old rows have only its text.
+    /// Extracts a row's message, rebuilding it from the subject and body for old rows that have no stanza.
     fn message_in(
         &mut self,
         row: &Row,
@@ -278,6 +283,7 @@ impl Converter<'_> {
         if let Some(message) = whole.clone().flatten().filter(|it| matches!(it.kind, Kind::Message(_))) {
             return Ok(message);
         }
+
         let mut message = Stanza::message(kind);
         for (column, text) in ["subject", "body"]
             .into_iter()
@@ -287,11 +293,11 @@ impl Converter<'_> {
             message = message.child(&Element::new(column, ns::CLIENT).text(text));
         }
         if message.children.is_empty() {
-            return Err((text!("it has neither a text nor a well-formed stanza"), place()));
+            return Err((text!("the row has neither text nor a well-formed stanza"), place()));
         } else if whole.is_some() {
             self.differ(
                 category,
-                text!("the stanza is not well-formed, so only the text is imported"),
+                text!("the stanza is malformed, so only its text is imported"),
                 place(),
             );
         }
@@ -299,7 +305,7 @@ impl Converter<'_> {
     }
 }
 
-/// The stanza of a message and its places, or the reason why it is left out and its place in Openfire.
+/// A serialized stanza and its archive copies, or the reason for skipping the row and its location in Openfire.
 type Converted = Result<(String, Vec<MessageCopy>), (Text, String)>;
 
 fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
@@ -312,13 +318,13 @@ fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> Messa
     }
 }
 
-/// Openfire logs an empty subject for each new room. It is no message of anybody.
+/// Returns whether this is the empty subject that Openfire logs for each new room, rather than a real message.
 fn is_empty_subject(row: &Row) -> bool {
     row.get("subject") == Some("") && row.filled("body").is_none()
 }
 
-/// A message as the history of a room has it here. Openfire's IDs mean nothing to this server, and the sender's real address
-/// must not be shown to everybody.
+/// Converts a message to the form used in Hearth's room history. This strips Openfire's IDs, which mean nothing to
+/// Hearth, and the sender's real JID, which must not leak to other occupants.
 pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> Stanza {
     let added = [
         ns::OCCUPANT_ID,
@@ -338,12 +344,12 @@ pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> S
     }
 }
 
-/// The first of four IDs for a message. Those of one millisecond keep their order by `number`.
+/// Returns the first of the four IDs reserved for a message. `number` orders messages within a millisecond.
 pub(super) fn log_id(at: Timestamp, number: i64) -> i64 {
     LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
 }
 
-/// The day of the message with this ID, counted from 1970.
+/// Returns the day that a message ID falls on, in days since the Unix epoch.
 pub(crate) fn day_of(id: i64) -> i64 {
     day_number(LogId::from_raw(id).timestamp())
 }

@@ -1,4 +1,4 @@
-//! Turns Openfire's rows into records. Each row becomes a part, or a note that says why not.
+//! Converts Openfire's rows to records. Each row yields either a part or a note that explains why it was skipped.
 
 mod accounts;
 mod bookmarks;
@@ -32,15 +32,16 @@ pub(crate) use messages::day_of;
 pub(crate) use passwords::check_keys;
 pub use settings::Counterpart;
 
-/// Records in one batch. New accounts are created in one transaction, and other writers wait for that.
+/// Maximum number of records per batch. A batch's new accounts are created in one transaction, which blocks other
+/// writers.
 const RECORDS_AT_ONCE: usize = 100;
-/// Size from which a batch is sent, and the maximum size of a record, in bytes.
+/// Size at which a batch is flushed.
 const BATCH_BYTES: usize = 4 << 20;
 const RECORD_BYTES_MAX: usize = 40 << 20;
 
 struct Converter<'a> {
     data: &'a Data,
-    /// The records of earlier imports that this one has not come across yet.
+    /// Previously imported records that this import has not encountered yet.
     known: HashSet<(RecordKind, String)>,
     /// Localparts of all accounts.
     users: BTreeSet<String>,
@@ -49,7 +50,7 @@ struct Converter<'a> {
     batch_bytes: usize,
 }
 
-/// Converts all data, in the order in which it can be stored. It ends when the receiver is dropped.
+/// Converts all data and sends it in dependency order. Stops early if the receiver is dropped.
 pub(crate) fn all(
     data: &Data,
     known: HashSet<(RecordKind, String)>,
@@ -66,21 +67,23 @@ pub(crate) fn all(
     for (table, line) in &data.tables.unreadable {
         converter.lose(
             category_of(table),
-            text!("the row is damaged"),
+            text!("the row is corrupt"),
             format!("{table} (line {line})"),
         );
     }
     if data.is_incomplete() && !converter.known.is_empty() {
         converter.remark(text!(
-            "Some rows are damaged or missing, so data that appears to be deleted in Openfire is not deleted here."
+            "Some rows are corrupt or missing, so data that appears to have been deleted in Openfire is kept in \
+             Hearth."
         ));
     }
     if data.tables.may_be_cut {
         converter.remark(text!(
-            "The table ofPubsubDefaultConf is empty, although Openfire fills it when it starts. If the file was cut off, copy it \
-             again."
+            "The table ofPubsubDefaultConf is empty, although Openfire populates it at startup. If the file was \
+             truncated, copy it again."
         ));
     }
+
     let survey = converter.survey_messages()?;
     converter.settings(&survey)?;
     let sources = converter.sources();
@@ -88,41 +91,43 @@ pub(crate) fn all(
     converter.groups(&sources)?;
     converter.rooms(&survey)?;
     converter.service_nodes()?;
-    // After the accounts, so that the sources find them.
+    // Backends are added after the accounts, so that they find those accounts in place.
     converter.access(sources, &needs)?;
     converter.messages(survey)?;
     converter.flush()
 }
 
 impl Converter<'_> {
-    /// Adds a record to the batch. Of parts with the same key, the first one counts.
+    /// Adds a record to the batch. If several parts have the same key, the first one wins.
     fn add(&mut self, mut record: Record) -> Result<(), Text> {
         let (mut keys, mut bytes) = (HashSet::new(), 0);
         if record.name.contains('\0') {
             for part in &record.parts {
                 self.lose(
                     part.key().0,
-                    text!("its name is not valid"),
+                    text!("invalid name"),
                     record.place(&part.key().1),
                 );
             }
             return Ok(());
         }
+
         for part in std::mem::take(&mut record.parts) {
             let (key, size) = (part.key(), serde_json::to_vec(&part).map_or(0, |json| json.len()));
             if bytes + size > RECORD_BYTES_MAX {
                 self.lose(
                     key.0,
-                    text!("its account or node has too much data"),
+                    text!("the account or PubSub node has too much data"),
                     record.place(&key.1),
                 );
             } else if keys.insert(key.clone()) {
                 bytes += size;
                 record.parts.push(part);
             } else {
-                self.lose(key.0, text!("this is a duplicate"), record.place(&key.1));
+                self.lose(key.0, text!("duplicate entry"), record.place(&key.1));
             }
         }
+
         self.known.remove(&(record.kind, record.name.clone()));
         self.batch.records.push(record);
         self.batch_bytes += bytes;
@@ -132,7 +137,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Adds a record without parts for each of this kind that Openfire no longer has.
+    /// Adds a tombstone (a record without parts) for each previously imported record of this kind that Openfire no
+    /// longer has.
     fn add_deleted(&mut self, kind: RecordKind) -> Result<(), Text> {
         let deleted: BTreeSet<_> = self
             .known
@@ -153,7 +159,7 @@ impl Converter<'_> {
             .map_err(Text::untranslated)
     }
 
-    /// Notes something that is left out.
+    /// Reports data that is not imported.
     fn lose(&mut self, category: Category, why: Text, place: String) {
         self.batch.notes.push(Note {
             category,
@@ -163,7 +169,7 @@ impl Converter<'_> {
         });
     }
 
-    /// Notes something that is taken over with a difference.
+    /// Reports data that is imported with changes.
     fn differ(&mut self, category: Category, why: Text, place: String) {
         self.batch.notes.push(Note {
             category,
@@ -177,7 +183,7 @@ impl Converter<'_> {
         self.batch.remarks.push(text);
     }
 
-    /// Notes the rows of an index that belong to nothing. `column` names their owner.
+    /// Reports the index's unclaimed rows as orphans. `column` holds the name of the missing owner.
     fn lose_rest(&mut self, index: &Index<'_>, category: Category, column: &str) -> Result<(), Text> {
         for row in index.rest() {
             let why = no_owner();
@@ -186,11 +192,11 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Parses stored XML, and gives its addresses the new domain. Notes it as lost if it is not well-formed.
+    /// Parses stored XML and rewrites its JIDs to the new domain. Malformed XML is reported as skipped.
     fn xml(&mut self, xml: &str, parent_ns: &str, category: Category, place: &dyn Fn() -> String) -> Option<Element> {
         let parsed = self.try_xml(xml, parent_ns, category, place);
         if parsed.is_none() {
-            self.lose(category, text!("it is not well-formed XML"), place());
+            self.lose(category, text!("malformed XML"), place());
         }
         parsed
     }
@@ -210,7 +216,7 @@ impl Converter<'_> {
         Some(element)
     }
 
-    /// Parses a stored stanza. An address in it that is not valid is `None`.
+    /// Parses a stored stanza, dropping a `from` or `to` attribute that is not a valid JID.
     fn stanza(&mut self, xml: &str, category: Category, place: &dyn Fn() -> String) -> Option<Stanza> {
         let mut element = self.try_xml(xml, ns::CLIENT, category, place)?;
         set_stanza_namespace(&mut element);
@@ -218,12 +224,13 @@ impl Converter<'_> {
             .attributes
             .retain(|(name, value)| !matches!(name.as_str(), "from" | "to") || value.parse::<Jid>().is_ok());
         let mut stanza = Stanza::from_element(&element)?.ok()?;
-        // Only a server makes carbons, and it does not store them. Clients would believe a forged one.
+        // Only servers generate carbons, and they never store them. A stored carbon is forged, but clients would trust
+        // it.
         stanza.children.retain(|child| !child.is_in(ns::CARBONS));
         Some(stanza)
     }
 
-    /// A text for XML: without the characters that XML forbids, and with at most `max` bytes.
+    /// Replaces characters that XML forbids and truncates the text to `max` bytes, reporting either change.
     fn text(&mut self, text: &str, max: usize, category: Category, place: &dyn Fn() -> String) -> String {
         let is_forbidden =
             |it: char| it < ' ' && !matches!(it, '\t' | '\n' | '\r') || matches!(it, '\u{fffe}' | '\u{ffff}');
@@ -233,24 +240,28 @@ impl Converter<'_> {
         }
         if clean.len() > max {
             clean.truncate(clean.floor_char_boundary(max));
-            self.differ(category, text!("a text was cut off after {max} bytes"), place());
+            self.differ(category, text!("text was truncated to {max} bytes"), place());
         }
         clean
     }
 
-    /// Indexes a table by the normalised names in its column `username`.
+    /// Indexes a table by its normalized `username` column.
     fn by_user<'d>(data: &'d Data, table: &str) -> Result<Index<'d>, Text> {
         data.tables
             .index(table, |row| localpart(row.text("username")).unwrap_or_default())
     }
 
-    /// Whether an address is at the host, but is no account there. Whoever registered it would get its rights.
+    /// Returns whether `jid` is on the host but has no account. Anyone who later registered it would inherit its
+    /// permissions.
     fn is_missing_user(&self, jid: &Jid) -> bool {
-        let user = self.data.addresses.user(jid).filter(|_| self.has_only_own_users());
+        if !self.has_only_own_users() {
+            return false;
+        }
+        let user = self.data.addresses.user(jid);
         user.is_some_and(|user| !self.users.contains(user))
     }
 
-    /// Whether `ofUser` has all accounts.
+    /// Returns whether every account is in `ofUser`, meaning that there is no external user provider.
     fn has_only_own_users(&self) -> bool {
         self.data
             .properties
@@ -261,18 +272,18 @@ impl Converter<'_> {
 }
 
 fn replaced_characters() -> Text {
-    text!("characters that XML does not allow were replaced")
+    text!("invalid XML characters were replaced")
 }
 
 fn no_owner() -> Text {
-    text!("its account, group, room or node does not exist in Openfire")
+    text!("the owning account, group, room or PubSub node does not exist in Openfire")
 }
 
 fn invalid_address() -> Text {
-    text!("its address is not valid")
+    text!("invalid JID")
 }
 
-/// Openfire stores stanzas without their namespace, or with that of a server's stream.
+/// Moves a stanza into the client namespace. Openfire stores stanzas with either no namespace or the s2s one.
 fn set_stanza_namespace(element: &mut Element) {
     if matches!(element.ns.as_str(), "" | ns::SERVER | ns::CLIENT) {
         element.ns = ns::CLIENT.into();
@@ -284,7 +295,7 @@ fn set_stanza_namespace(element: &mut Element) {
     }
 }
 
-/// A stanza as this server stores it.
+/// Serializes a stanza in Hearth's storage format.
 fn stored(stanza: &Stanza) -> String {
     let mut xml = Vec::with_capacity(stanza.size());
     stanza.write_standalone(&mut xml);
@@ -300,19 +311,19 @@ fn property(name: &str, value: impl Into<String>) -> Part {
     }
 }
 
-/// One entry of a property that is a list.
+/// Builds one entry of a list-valued property.
 fn entry(name: &str, value: &str) -> Part {
     let entry = value.split('=').next().map(str::to_owned);
     let (name, value) = (name.to_owned(), value.to_owned());
     Part::Property { name, value, entry }
 }
 
-/// The value of a property, in rows with the columns `name` and `propValue`.
+/// Looks up a property in rows that have `name` and `propValue` columns.
 fn value_in<'r>(rows: &'r [Row], name: &str) -> Option<&'r str> {
     rows.iter().find(|row| row.text("name") == name)?.filled("propvalue")
 }
 
-/// The kind of data in a table.
+/// Maps an Openfire table to its report category.
 fn category_of(table: &str) -> Category {
     match &table.to_lowercase()[2..] {
         "user" => Category::Accounts,

@@ -51,7 +51,7 @@ fn convert_range(first: &str, last: &str) -> Option<String> {
     }
 }
 
-/// An address as a number, with its width in bits.
+/// Parses an IP address into its numeric value and its width in bits.
 fn parse(address: &str) -> Option<(u128, u32)> {
     Some(match address.parse::<IpAddr>().ok()? {
         IpAddr::V4(address) => (address.to_bits().into(), Ipv4Addr::BITS),

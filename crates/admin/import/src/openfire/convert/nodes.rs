@@ -1,4 +1,4 @@
-//! Nodes of accounts (PEP) and of the publish-subscribe service. From Openfire 4.3 on, private XML is in nodes, too.
+//! Converts PEP nodes and the PubSub service's nodes. Since version 4.3, Openfire also stores private XML in PEP nodes.
 
 use i18n::{StaticText, Text, text};
 use protocol::{
@@ -18,7 +18,7 @@ use crate::{
     records::{Category, Part, Record, RecordKind},
 };
 
-/// Fields of the configuration (XEP-0060 §16.4.4), with their columns.
+/// Maps node configuration fields (XEP-0060 §16.4.4) to Openfire's columns.
 const FIELDS: [(&str, &str); 13] = [
     ("title", "name"),
     ("description", "description"),
@@ -35,7 +35,8 @@ const FIELDS: [(&str, &str); 13] = [
     ("persist_items", "persistitems"),
 ];
 
-/// The nodes by their owners, and their rows by owner and node. The owner is a localpart, or empty for the service.
+/// Indexes over the PubSub tables. `nodes` is keyed by owner, and the others by owner and node ID. The owner is a
+/// localpart, or empty for the PubSub service.
 pub(super) struct NodeTables<'a> {
     nodes: Index<'a>,
     items: Index<'a>,
@@ -49,7 +50,8 @@ impl<'a> NodeTables<'a> {
     pub(super) fn new(data: &'a Data) -> Result<Self, Text> {
         let owner = |row: &Row| match row.text("serviceid") {
             _ if !is_of_account(row) => String::new(),
-            // No localpart has an `@`, so nobody takes the nodes of an account at another domain.
+            // A JID on another domain stays whole. Localparts cannot contain `@`, so no local account can claim its
+            // nodes.
             account => data
                 .addresses
                 .user_or_name(account)
@@ -78,17 +80,18 @@ impl Converter<'_> {
         parts: &mut Vec<Part>,
     ) -> Result<(), Text> {
         let user = account.local().unwrap_or_default();
-        // Openfire gives each account a collection. This server has none there.
+        // Skip the collection node that Openfire creates for each account. Hearth's PEP has no collections.
         for row in tables.nodes.take(user)?.iter().filter(|row| row.flag("leaf")) {
             let (name, key) = (row.text("nodeid"), format!("{user}\n{}", row.text("nodeid")));
             let mut config = self.node_config(row, known_nodes::config(name), &key, tables)?;
-            // Before 4.7, Openfire kept the last item of such a node in spite of this setting.
+            // Before 4.7, Openfire kept the last item even when persistence was disabled.
             if !config.persists_items {
                 (config.persists_items, config.max_items) = (true, Limit::Count(1));
             }
             if known_nodes::is_private(name) {
                 config.access = AccessModel::Whitelist;
             }
+
             let is_bookmarks = matches!(name, ns::BOOKMARKS | ns::OLD_BOOKMARKS);
             let items = self.items(&key, if is_bookmarks { Limit::Max } else { config.max_items }, tables)?;
             for (id, _, payload) in &items {
@@ -115,7 +118,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Notes the nodes of accounts that do not exist, and items without a node.
+    /// Reports PEP nodes whose account does not exist, and items whose node does not exist.
     pub(super) fn lose_other_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
         let nodes = tables.nodes.rest().map(|row| (Category::Nodes, row));
         for (category, row) in nodes.chain(tables.items.rest().map(|row| (Category::Items, row))) {
@@ -135,7 +138,9 @@ impl Converter<'_> {
         rows.retain(|row| !row.text("nodeid").trim().is_empty());
         self.data
             .progress
-            .begin(StaticText("PEP and pubsub nodes"), rows.len() as u64);
+            .begin(StaticText("PEP and PubSub nodes"), rows.len() as u64);
+
+        // Sort by depth so that collections are created before their children.
         let parents: std::collections::HashMap<_, _> = rows
             .iter()
             .map(|row| (row.text("nodeid").to_owned(), row.text("parent").to_owned()))
@@ -146,6 +151,7 @@ impl Converter<'_> {
                 .count()
         };
         rows.sort_by_cached_key(depth);
+
         let host = Jid::from_parts(None, self.data.addresses.host(), None).map_err(Text::untranslated)?;
         for row in &rows {
             let (name, key) = (row.text("nodeid"), format!("\n{}", row.text("nodeid")));
@@ -162,7 +168,7 @@ impl Converter<'_> {
                 .data
                 .addresses
                 .jid(row.text("creator"))
-                .map_or_else(|| host.clone(), |it| it.to_bare());
+                .map_or_else(|| host.clone(), |jid| jid.to_bare());
             let items = self.items(&key, config.max_items, &mut tables)?;
             let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::of_service()));
             let mut parts = vec![Part::Node {
@@ -175,6 +181,7 @@ impl Converter<'_> {
             self.add(Record::new(RecordKind::Node, name, parts))?;
             self.data.progress.advance(1);
         }
+
         for row in tables.items.rest() {
             if let Some(row) = Some(row?).filter(|row| !is_of_account(row)) {
                 self.lose(Category::Items, super::no_owner(), row.text("nodeid").to_owned());
@@ -191,7 +198,7 @@ impl Converter<'_> {
         tables: &mut NodeTables<'_>,
     ) -> Result<NodeConfig, Text> {
         let place = || row.place(key.replace('\n', ": ").trim_start_matches(": "));
-        // An unknown access model must not show items to others.
+        // Fail closed, so that an unknown access model does not expose items.
         config.access = AccessModel::Whitelist;
         for (field, column) in FIELDS {
             let Some(value) = row.filled(column) else { continue };
@@ -201,11 +208,12 @@ impl Converter<'_> {
             if config.apply(&form, Unknown::Ignored).is_err() {
                 self.differ(
                     Category::Nodes,
-                    text!("its setting {field} has another value here"),
+                    text!("the setting {field} has a different value in Hearth"),
                     place(),
                 );
             }
         }
+
         let max_items = row
             .int("maxitems")
             .and_then(|max| u32::try_from(max).ok())
@@ -231,7 +239,7 @@ impl Converter<'_> {
         Ok(config)
     }
 
-    /// Reads the newest items of a node, the oldest first: ID, publisher and payload.
+    /// Reads a node's `max` most recent items and returns them oldest first.
     fn items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
         let (mut rows, mut items) = (tables.items.take(key)?, Vec::new());
         rows.sort_by_key(|row| row.int("creationdate"));
@@ -249,7 +257,7 @@ impl Converter<'_> {
             let large = large.transpose()?.flatten();
             let payload = match large.as_deref().or(row.filled("payload")) {
                 _ if index < surplus => {
-                    self.lose(Category::Items, text!("its node keeps only newer items"), place());
+                    self.lose(Category::Items, text!("the item exceeds the PubSub node's item limit, which keeps only the newest"), place());
                     continue;
                 }
                 None => None,
@@ -267,7 +275,8 @@ impl Converter<'_> {
         Ok(items)
     }
 
-    /// Adds the items, affiliations and subscriptions of a node. `owner` is its account, or the host.
+    /// Adds a node's items, affiliations and subscriptions. `owner` is the account for a PEP node, and the host
+    /// otherwise.
     fn content(
         &mut self,
         node: &str,
@@ -282,6 +291,7 @@ impl Converter<'_> {
             publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
             payload: payload.as_ref().map(Element::to_xml).unwrap_or_default(),
         }));
+
         let affiliations = tables
             .affiliations
             .take(key)?
@@ -299,7 +309,7 @@ impl Converter<'_> {
                 row.filled("affiliation").unwrap_or(row.text("state")).to_owned(),
             );
             match self.data.addresses.jid(row.text("jid")) {
-                // Openfire notes each subscriber with `none`. An account owns its nodes in any case.
+                // Openfire records a `none` affiliation for each subscriber, and an account always owns its own nodes.
                 Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}
                 Some(jid) if self.is_missing_user(&jid) => {
                     self.lose(category, text!("Openfire has no such account"), place());

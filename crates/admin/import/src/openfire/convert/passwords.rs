@@ -1,4 +1,5 @@
-//! Passwords. A row of `ofUser` has any mix of a plain one, an encrypted one, and keys for SCRAM-SHA-1.
+//! Recovers passwords. An `ofUser` row may hold any combination of a plaintext password, an encrypted password and
+//! SCRAM-SHA-1 keys.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use i18n::{Text, text};
@@ -10,10 +11,10 @@ use crate::{
     xep0227::Keys,
 };
 
-/// Encrypted properties that the import needs.
+/// Name prefixes of the properties that the import must be able to decrypt.
 const NEEDED: [&str; 4] = ["ldap.", "jdbc", "mail.smtp.", "plugin.restapi."];
 
-/// Reads the passwords of accounts.
+/// Decrypts account passwords with the ciphers derived from Openfire's `passwordKey`, if it is set.
 pub(super) struct Passwords(Option<Ciphers>);
 
 impl Passwords {
@@ -21,10 +22,11 @@ impl Passwords {
         Self(data.properties.get("passwordKey").map(|key| data.security.ciphers(key)))
     }
 
-    /// The password of a row, or else its keys. `scram` are its rows in `ofUserScram`, from schema 40 on.
+    /// Returns the user's password, falling back to the SCRAM keys. `scram` holds the user's `ofUserScram` rows (schema
+    /// 40 and later).
     ///
     /// # Errors
-    /// The reason why the account has neither.
+    /// Returns the reason if neither is available.
     pub(super) fn of(&self, user: &Row, scram: &[Row]) -> Result<Part, Text> {
         let keys = keys_in(
             scram
@@ -39,6 +41,7 @@ impl Passwords {
                 .find(|password| keys.as_ref().is_none_or(|keys| fits(keys, password))),
             None => user.get("plainpassword").map(str::to_owned),
         };
+
         let stamp = match (encrypted, &password, &keys) {
             (Some(value), Some(_), _) => value.as_bytes().to_vec(),
             (_, Some(plain), _) => stored_key(plain, user.text("username").as_bytes(), 4096),
@@ -72,12 +75,13 @@ impl Passwords {
     }
 }
 
-/// Whether the passwords in `ofUser` count. Otherwise they are from before Openfire got another provider.
+/// Returns whether the passwords in `ofUser` are current, rather than left over from before a switch to another
+/// authentication provider.
 pub(super) fn are_used(data: &Data) -> bool {
     data.options.stored_passwords || data.properties.is_own("auth")
 }
 
-/// Checks that the keys fit, before anything is imported.
+/// Verifies that Openfire's keys decrypt its data, so that a mismatch is caught before anything is imported.
 pub(crate) fn check_keys(data: &Data) -> Result<(), Text> {
     if data.options.without_key {
         return Ok(());
@@ -86,17 +90,20 @@ pub(crate) fn check_keys(data: &Data) -> Result<(), Text> {
     if let Some(name) = needed.find(|name| NEEDED.iter().any(|start| name.starts_with(start))) {
         return Err(data.security.wrong_key(Text::untranslated(name)));
     }
+
     let passwords = Passwords::new(data);
     let (mut encrypted, mut decrypted, mut lost) = (0, 0, 0);
     data.tables.each("ofuser", |user| {
-        if let Some(value) = user.filled("encryptedpassword").filter(|_| are_used(data)) {
+        if let Some(value) = user.filled("encryptedpassword") && are_used(data) {
             encrypted += 1;
             decrypted += u64::from(passwords.decrypt(value).next().is_some());
             lost += u64::from(keys_in(&user).is_none() && data.tables.len("ofuserscram") == 0);
         }
         Ok(())
     })?;
-    // Without the file, the keys for SCRAM may do. A wrong key decrypts one value in thousands by chance.
+
+    // Without security.xml, the SCRAM keys may suffice. The threshold allows for a wrong key decrypting one value in
+    // several thousand by chance.
     match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.is_known()) {
         true => Err(data.security.wrong_key(text!("the passwords"))),
         false => Ok(()),
@@ -113,7 +120,7 @@ fn keys_in(row: &Row) -> Option<Keys> {
     keys.read(20).is_ok().then_some(keys)
 }
 
-/// Whether keys are those of a password. Openfire derives them without SASLprep.
+/// Returns whether `keys` were derived from `password`. Openfire does not apply SASLprep.
 fn fits(keys: &Keys, password: &str) -> bool {
     let salt = STANDARD.decode(&keys.salt).unwrap_or_default();
     STANDARD.encode(stored_key(password, &salt, keys.iterations)) == keys.stored_key

@@ -1,4 +1,4 @@
-//! Chat rooms with their settings, subjects and affiliations. `messages` has their history.
+//! Converts rooms with their settings, subjects and affiliations. Room history is handled in `messages`.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -27,7 +27,7 @@ use crate::{
     records::{Category, Part, Record, RecordKind},
 };
 
-/// Fields of the configuration that are flags, with their columns.
+/// Maps boolean room configuration fields to Openfire's columns.
 const FLAGS: [(&str, &str); 7] = [
     ("muc#roomconfig_moderatedroom", "moderated"),
     ("muc#roomconfig_allowinvites", "caninvite"),
@@ -37,19 +37,19 @@ const FLAGS: [(&str, &str); 7] = [
     ("x-muc#roomconfig_canchangenick", "canchangenick"),
     ("x-muc#roomconfig_registration", "canregister"),
 ];
-/// Old messages for somebody who enters: Openfire's default, and the most that a room can have here.
+/// Number of history messages sent on join: Openfire's default, and Hearth's maximum.
 const HISTORY: (u32, u32) = (25, 200);
 /// Maximum size of a subject, in bytes.
 const SUBJECT_BYTES_MAX: usize = 15_000;
 
-/// A room that has a valid address.
+/// A room whose name and service form a valid JID.
 pub(super) struct Room {
-    /// Name of its record.
+    /// Record name, in the form `localpart@subdomain`.
     pub(super) name: String,
     pub(super) jid: Jid,
 }
 
-/// The rooms by `roomID`.
+/// Returns the rooms that have a valid JID, keyed by `roomID`.
 pub(super) fn by_id(data: &Data) -> Result<HashMap<String, Room>, Text> {
     let services = data.tables.all("ofmucservice")?;
     let mut rooms = HashMap::new();
@@ -82,11 +82,12 @@ impl Converter<'_> {
         let by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
         let (mut affiliated, mut members) = (by("ofmucaffiliation", "roomid")?, by("ofmucmember", "roomid")?);
         let (mut services, mut names) = (by("ofmucserviceprop", "serviceid")?, std::collections::HashSet::new());
+
         data.tables.each("ofmucroom", |row| {
             let id = row.text("roomid");
             data.progress.advance(1);
             let Some(room) = rooms.remove(id).filter(|room| names.insert(room.name.clone())) else {
-                let why = text!("its name is not valid or is there twice, or its service does not exist");
+                let why = text!("the room name is invalid or a duplicate, or its service does not exist");
                 self.lose(Category::Rooms, why, row.place(row.text("name")));
                 return Ok(());
             };
@@ -99,26 +100,27 @@ impl Converter<'_> {
             );
             self.add(Record::new(RecordKind::Room, room.name, parts))
         })?;
+
         self.lose_rest(&affiliated, Category::Affiliations, "jid")?;
         self.lose_rest(&members, Category::Affiliations, "jid")?;
         for row in data.tables.all("ofmucroomretiree")? {
-            let why = text!("it was destroyed, and its address is not reserved here");
+            let why = text!("the room was destroyed, and its JID is not reserved in Hearth");
             self.lose(Category::Rooms, why, row.place(row.text("name")));
         }
         self.add_deleted(RecordKind::Room)
     }
 
-    /// `service` has the properties of its service.
+    /// Converts a room's configuration. `service` holds the MUC service's properties.
     fn room(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
         let place = || room.name.clone();
         let [title, description, password] = ["naturalname", "description", "roompassword"]
             .map(|column| self.text(row.text(column), NAME_BYTES_MAX, Category::Rooms, &place));
-        // A room here is locked only while it is being created.
+        // Hearth locks a room only during creation.
         let is_locked = row.time("lockeddate").is_some();
         if is_locked {
             self.differ(
                 Category::Rooms,
-                text!("the room was locked, so it is hidden and members-only here"),
+                text!("the room was locked, so it is imported as hidden and members-only"),
                 place(),
             );
         }
@@ -127,12 +129,13 @@ impl Converter<'_> {
         {
             self.differ(
                 Category::Rooms,
-                text!("the room is no longer linked to rooms on other servers (XEP-0289)"),
+                text!("the room is no longer linked to rooms on remote servers (XEP-0289)"),
                 place(),
             );
         }
+
         let is_public = row.flag("publicroom") && !is_locked;
-        // Rooms from the REST plugin have 0, by mistake.
+        // The REST API plugin mistakenly stores 0 for the rooms it creates.
         let shown = row.int("rolestobroadcast").filter(|roles| *roles > 0).unwrap_or(7);
         let roles = [(4, "moderator"), (2, "participant"), (1, "visitor")]
             .into_iter()
@@ -146,6 +149,7 @@ impl Converter<'_> {
                 .and_then(|max| max.parse().ok())
                 .unwrap_or(HISTORY.0),
         };
+
         let values = [
             ("muc#roomconfig_roomname", title.clone()),
             ("muc#roomconfig_roomdesc", description),
@@ -190,10 +194,10 @@ impl Converter<'_> {
         }
     }
 
-    /// `last` has the time and the author of the last subject in the room's history.
+    /// Converts a room's subject. `last` is the time and author of the last subject change in the room's history.
     fn subject(&mut self, row: &Row, room: &Room, last: Option<&(Timestamp, String)>) -> Option<Part> {
         let (text, place) = (row.filled("subject")?, || room.name.clone());
-        // From schema 38 on, it may be a whole message.
+        // Since schema 38, the column may hold a complete message stanza.
         let message = (self.data.schema >= 38 && text.starts_with("<message"))
             .then(|| self.stanza(text, Category::Subjects, &place));
         let message = message
@@ -209,7 +213,8 @@ impl Converter<'_> {
             .and_then(Jid::resource)
             .or(last.map(|(_, nick)| nick.as_str()))
             .map(str::to_owned);
-        // The room takes the newer one of this and the last subject in its history.
+
+        // The room uses this subject or the last one in its history, whichever is newer.
         let at = last
             .map(|(at, _)| *at)
             .or(row.time("modificationdate"))
@@ -226,7 +231,7 @@ impl Converter<'_> {
         })
     }
 
-    /// Adds the rows of `ofMucAffiliation` and `ofMucMember`. Of several for one address, the first one counts.
+    /// Converts `ofMucAffiliation` and `ofMucMember` rows. If a JID has several rows, the first one wins.
     fn affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
         let (mut people, mut has_owner) = (BTreeMap::<String, (&str, Option<String>)>::new(), false);
         for row in rows {
@@ -263,6 +268,7 @@ impl Converter<'_> {
                 known.1 = known.1.take().or(nick);
             }
         }
+
         if !has_owner {
             let why = text!(
                 "no account on this host owns the room: assign an owner in the console. If its owners use another \
@@ -278,7 +284,7 @@ impl Converter<'_> {
         }));
     }
 
-    /// A group cannot be banned here, so its members are.
+    /// Expands a banned group to its members, because Hearth does not support group bans.
     fn banned_members(&mut self, group: &str, room: &Room) -> Vec<Jid> {
         let place = format!("{}: {group}", room.name);
         match self.data.properties.is_own("group") {
@@ -289,10 +295,11 @@ impl Converter<'_> {
             ),
             false => self.lose(
                 Category::Affiliations,
-                text!("a group of a directory cannot be banned: ban its members"),
+                text!("a directory group cannot be banned: ban its members individually"),
                 place,
             ),
         }
+
         let (rows, addresses) = (
             self.data.tables.all("ofgroupuser").unwrap_or_default(),
             &self.data.addresses,

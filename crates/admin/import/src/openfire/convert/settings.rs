@@ -1,4 +1,4 @@
-//! System properties, services for chat rooms, and administrators.
+//! Converts system properties, MUC services and administrators.
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,19 @@ use super::{
 };
 use crate::records::{Category, Part, Record, RecordKind};
 
-/// How the value of a property becomes that of its counterpart.
+/// Conversion from an Openfire property value to its Hearth equivalent.
 #[derive(Clone, Copy)]
 enum Conversion {
     Same,
-    /// Milliseconds become seconds.
+    /// Converts milliseconds to seconds.
     Seconds,
     /// An IP allowlist or blocklist.
     Networks,
-    /// Values of Openfire, each with the one here.
+    /// Maps values through a list of `(Openfire, Hearth)` pairs.
     Choice(&'static [(&'static str, &'static str)]),
 }
 
-/// Openfire's properties and their counterparts. The manual has the same table.
+/// Maps Openfire properties to Hearth properties. Keep this in sync with the table in the manual.
 const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
     ("register.inband", "registration.enabled", Same),
     ("register.password", "registration.password_change", Same),
@@ -78,7 +78,8 @@ const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
     ("hazelcast.max.execution.seconds", "cluster.task.timeout_secs", Same),
 ];
 
-/// Beginnings of the properties that are read elsewhere, or that are only about Openfire's own workings.
+/// Prefixes of properties that are not reported as skipped, because they are handled elsewhere or only concern
+/// Openfire's internals.
 const NOT_NAMED: &str = "admin. adminConsole.access.allow-w adminConsole.filterStatsRaw cache. connectionProvider. \
     conversation. database. hybrid jdbc ldap. locale passwordKey provider. rss. sasl.scram- setup update. user.scram \
     user.usePlain xmpp.auth.anonymous xmpp.component.defaultSecret xmpp.domain xmpp.fqdn xmpp.muc.masterkey \
@@ -87,15 +88,16 @@ const NOT_NAMED: &str = "admin. adminConsole.access.allow-w adminConsole.filterS
 const CONSOLE_BLOCKLIST: &str = "adminConsole.access.ip-blocklist";
 /// Hearth has no separate allowlist for anonymous logins.
 const ANONYMOUS_ALLOWLIST: &str = "xmpp.client.login.allowedAnonym";
-/// The limit of a roster here, unless it is changed.
+/// Default value of `roster.max_items`.
 const CONTACTS_DEFAULT: usize = 2000;
 
 impl Converter<'_> {
-    /// Adds the settings that the data needs before it is stored.
+    /// Adds the settings that must be in place before any data is stored.
     pub(super) fn settings(&mut self, survey: &Survey) -> Result<(), Text> {
         let mut parts = self.properties();
         self.room_services(&mut parts)?;
         self.federation(&mut parts)?;
+
         let properties = &self.data.properties;
         if survey.has(Category::RoomMessages) {
             parts.push(property("muc.archive_days", "0"));
@@ -117,6 +119,7 @@ impl Converter<'_> {
                  user gets a message about it. To opt out, import with --no-compliance."
             ));
         }
+
         let names: BTreeSet<_> = parts
             .iter()
             .filter_map(|part| match part {
@@ -132,19 +135,20 @@ impl Converter<'_> {
         if !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
             self.remark(text!(
-                "Unless listed as left out, these properties get values from Openfire, for all hosts: {names}."
+                "Unless listed as skipped, these properties are imported from Openfire and apply to all hosts: \
+                 {names}."
             ));
         }
         self.add(Record::new(RecordKind::Settings, "settings", parts))?;
         self.flush()
     }
 
-    /// Adds the settings that decide who gets in.
+    /// Adds the settings that control access, such as authentication backends and administrators.
     pub(super) fn access(&mut self, sources: Sources, needs: &Needs) -> Result<(), Text> {
         let (mut parts, host) = (Vec::from_iter(sources.into_parts()), self.data.addresses.host());
         if needs.has_only_keys && !self.data.security.is_known() {
             self.remark(text!(
-                "The file security.xml was not found. With it (--security), more passwords may be readable."
+                "security.xml was not found. Specifying it with --security may recover more passwords."
             ));
         }
         if needs.has_only_keys {
@@ -160,6 +164,7 @@ impl Converter<'_> {
                 (needs.contacts + CONTACTS_DEFAULT).min(100_000).to_string(),
             ));
         }
+
         for name in self.named_administrators() {
             match self
                 .data
@@ -173,7 +178,7 @@ impl Converter<'_> {
                 }),
                 None => self.lose(
                     Category::Administrators,
-                    text!("this is not an account on this host"),
+                    text!("not an account on this host"),
                     name.to_owned(),
                 ),
             }
@@ -182,7 +187,7 @@ impl Converter<'_> {
         self.flush()
     }
 
-    /// Localparts of the administrators.
+    /// Returns the localparts listed in `admin.authorizedJIDs`.
     pub(super) fn administrators(&self) -> Vec<String> {
         let named = self.data.properties.list("admin.authorizedJIDs").into_iter();
         named.filter_map(|jid| self.data.addresses.user_or_name(jid)).collect()
@@ -213,15 +218,16 @@ impl Converter<'_> {
                 None if matches!(conversion, Networks) => parts.push(unconvertible(old, new)),
                 None => self.lose(
                     Category::Properties,
-                    text!("its value has no counterpart"),
+                    text!("the value has no equivalent in Hearth"),
                     (*old).to_owned(),
                 ),
             }
         }
+
         let host = self.data.addresses.host();
         if properties.is_true("plugin.restapi.enabled") {
             parts.push(property("openfire_api.host", host));
-            // That is Openfire's default.
+            // Openfire defaults to HTTP Basic authentication.
             let is_basic = properties.get("plugin.restapi.httpAuth").is_none();
             parts.extend(is_basic.then(|| property("openfire_api.authentication", "basic")));
         }
@@ -234,8 +240,9 @@ impl Converter<'_> {
                 parts.push(entry("sasl.anonymous_hosts", host));
             }
         }
+
         let is_read = |name: &str| {
-            // The entries of a list have numbers after its name.
+            // List entries are stored under the property name plus a numeric suffix.
             let list = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
             NOT_NAMED.split_whitespace().any(|start| name.starts_with(start)) || Counterpart::of(list).is_some()
         };
@@ -246,7 +253,7 @@ impl Converter<'_> {
                 && !name.starts_with("xmpp.muc.")
                 && !name.starts_with("database.")
             {
-                self.lose(Category::Properties, text!("it cannot be decrypted"), name.to_owned());
+                self.lose(Category::Properties, text!("the value cannot be decrypted"), name.to_owned());
             }
         }
         parts
@@ -260,19 +267,17 @@ impl Converter<'_> {
                 row.text("subdomain").to_lowercase(),
                 values.take(row.text("serviceid"))?,
             );
-            // In spite of its name, `true` means that not everybody can create rooms.
+            // Despite the property's name, `true` means that room creation is restricted.
             let is_restricted = value_in(&values, "create.anyone") == Some("true");
             if is_restricted && subdomain == "conference" {
                 parts.push(property("muc.creation", "administrators"));
             }
-            let creators = value_in(&values, "create.jid")
-                .filter(|_| is_restricted)
-                .unwrap_or_default()
-                .split(',');
-            let creators = creators
-                .filter_map(|jid| self.data.addresses.jid(jid))
-                .filter(protocol::Jid::is_bare);
-            parts.extend(creators.map(|jid| entry("muc.creators", jid.as_str())));
+            if is_restricted {
+                let creators = value_in(&values, "create.jid").unwrap_or_default().split(',');
+                let creators = creators.filter_map(|jid| self.data.addresses.jid(jid)).filter(protocol::Jid::is_bare);
+                parts.extend(creators.map(|jid| entry("muc.creators", jid.as_str())));
+            }
+
             let is_read = |name: &str| name.starts_with("create.") || name.starts_with("history.");
             for value in values
                 .iter()
@@ -298,7 +303,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Adds the allowed and blocked domains, and the secrets of components.
+    /// Adds the federation allowlist and blocklist, and the component secrets.
     fn federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
         let (tables, properties) = (&self.data.tables, &self.data.properties);
         let has_allow_list = properties.get("xmpp.server.permission") == Some("whitelist");
@@ -310,10 +315,11 @@ impl Converter<'_> {
                 _ => {}
             }
         }
-        // An empty list allows all domains here.
+        // Hearth treats an empty allowlist as allowing every domain.
         if has_allow_list && servers.iter().all(|row| row.text("permission") == "blocked") {
             parts.push(entry("s2s.allowed", self.data.addresses.host()));
         }
+
         let common = properties.get("xmpp.component.defaultSecret");
         for row in tables
             .all("ofextcomponentconf")?
@@ -340,7 +346,7 @@ impl Converter<'_> {
 }
 
 impl<'a> Converter<'a> {
-    /// Addresses or names of the administrators.
+    /// Returns the administrators as configured, either as JIDs or as usernames.
     pub(super) fn named_administrators(&self) -> Vec<&'a str> {
         let properties = &self.data.properties;
         if !properties.providers("admin").iter().all(|it| it.starts_with("Default")) {
@@ -356,7 +362,7 @@ impl<'a> Converter<'a> {
 }
 
 fn not_taken_over() -> Text {
-    text!("the property is not imported: see the table of properties in the manual")
+    text!("the property is not imported: see the property table in the manual")
 }
 
 fn unconvertible(origin: &str, name: &str) -> Part {
@@ -380,29 +386,29 @@ impl Conversion {
     }
 }
 
-/// A property of this server that stands for one of Openfire.
+/// The Hearth equivalent of an Openfire property.
 #[derive(Clone, Copy)]
 pub struct Counterpart {
-    /// Its name here.
+    /// Name of the Hearth property.
     pub name: &'static str,
     conversion: Conversion,
 }
 
 impl Counterpart {
-    /// Finds the counterpart of the property with this name in Openfire.
+    /// Looks up the equivalent of the Openfire property `name`.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         let found = COUNTERPARTS.iter().find(|(old, ..)| *old == name);
         found.map(|&(_, name, conversion)| Self { name, conversion })
     }
 
-    /// Converts a value of Openfire; `None` if it has no counterpart.
+    /// Converts an Openfire value to Hearth's format. Returns `None` if there is no equivalent.
     #[must_use]
     pub fn value_here(self, there: &str) -> Option<String> {
         self.conversion.apply(there)
     }
 
-    /// Converts a value of this server.
+    /// Converts a Hearth value to Openfire's format.
     #[must_use]
     pub fn value_there(self, here: &str) -> String {
         match self.conversion {

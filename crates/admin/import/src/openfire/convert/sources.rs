@@ -1,4 +1,4 @@
-//! Openfire's providers for LDAP and JDBC, as sources of accounts.
+//! Converts Openfire's LDAP and JDBC providers to authentication backends.
 
 use i18n::{Text, text};
 
@@ -10,22 +10,22 @@ use crate::{
 
 type Settings = Vec<(String, String)>;
 
-/// The sources that replace Openfire's providers.
+/// The authentication backends that replace Openfire's providers.
 #[derive(Default)]
 pub(super) struct Sources {
-    /// In the order in which Openfire asks them.
+    /// Backend names and settings, in the order in which Openfire queries its providers.
     pub(super) all: Vec<(&'static str, Settings)>,
-    /// Name of the one that has the groups.
+    /// Name of the backend that provides groups.
     pub(super) of_groups: Option<&'static str>,
 }
 
 impl Sources {
-    /// Name of the source for accounts without a password of their own.
+    /// Returns the backend for accounts that have no local password.
     pub(super) fn of_accounts(&self) -> Option<&'static str> {
         self.all.first().map(|(name, _)| *name)
     }
 
-    /// Each new source becomes the first one, so the last comes first.
+    /// Yields the backends in reverse order, because each one is inserted at the front of the host's list.
     pub(super) fn into_parts(self) -> impl Iterator<Item = Part> {
         self.all.into_iter().rev().map(|(name, settings)| Part::Source {
             name: name.to_owned(),
@@ -51,24 +51,27 @@ impl Converter<'_> {
                     "",
                     false,
                     Err(text!(
-                        "there is no equivalent: add a source of accounts, or import with --stored-passwords"
+                        "the provider has no equivalent: add an authentication backend, or import with \
+                         --stored-passwords"
                     )),
                 ),
             };
             match settings {
                 Ok(mut settings) => {
-                    // Openfire shows only the groups that were chosen for that.
+                    // Openfire adds a group to rosters only if it was explicitly shared.
                     settings.push(("share_groups".to_owned(), false.to_string()));
                     sources.all.push((name, settings));
                     sources.of_groups = sources.of_groups.or(has_groups.then_some(name));
                     self.remark(text!(
-                        "Passwords are checked by the source {name}. Try it with: hearth auth-backend test {host} {name}",
+                        "Passwords are verified by the authentication backend {name}. Test it with: hearth \
+                         auth-backend test {host} {name}",
                         host = self.data.addresses.host()
                     ));
                 }
                 Err(why) => self.lose(Category::Sources, why, provider.to_owned()),
             }
         }
+
         for subject in ["user", "group", "vcard", "admin", "lockout"] {
             let is_covered = |it: &&str| {
                 let source = if it.starts_with("Ldap") {
@@ -78,7 +81,7 @@ impl Converter<'_> {
                 } else {
                     ""
                 };
-                // The plugin Avatar Resizer only wraps the default provider.
+                // The Avatar Resizer plugin's delegate merely wraps the default provider.
                 it.starts_with("Default")
                     || it.starts_with("Delegate")
                     || subject != "admin" && sources.all.iter().any(|(name, _)| *name == source)
@@ -89,7 +92,7 @@ impl Converter<'_> {
                         Category::Administrators,
                         text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
                     ),
-                    _ => (Category::Sources, text!("its data is not in Openfire's database")),
+                    _ => (Category::Sources, text!("the provider's data is not in Openfire's database")),
                 };
                 self.lose(category, why, provider.to_owned());
             }
@@ -115,11 +118,12 @@ impl Converter<'_> {
         if is_unencrypted {
             self.differ(
                 Category::Sources,
-                text!("passwords are sent to this source unencrypted, as in Openfire"),
+                text!("passwords are sent to this backend unencrypted, as they were in Openfire"),
                 "ldap".to_owned(),
             );
         }
-        // Each of them, with the values that mean what this server does.
+
+        // Unsupported settings, each with the values that match Hearth's fixed behavior.
         let others: [(_, &[_]); 5] = [
             ("alternateBaseDN", &[]),
             ("usernameSuffix", &[]),
@@ -135,7 +139,8 @@ impl Converter<'_> {
                 format!("ldap.{name}"),
             );
         }
-        // Openfire puts quotes around the values in a DN.
+
+        // Openfire quotes the attribute values in a DN.
         let (base, user) = (base.replace('"', ""), get("usernameField").unwrap_or("uid"));
         let filter = |filter: &str| match filter.replace("{0}", "*") {
             filter if filter.starts_with('(') => format!("(&{filter})"),
@@ -156,7 +161,7 @@ impl Converter<'_> {
             ("group_base_dn", has_groups.then(|| base.clone())),
             (
                 "group_filter",
-                get("groupSearchFilter").filter(|_| has_groups).map(filter),
+                if has_groups { get("groupSearchFilter").map(filter) } else { None },
             ),
             ("base_dn", Some(base)),
         ]))
@@ -169,7 +174,7 @@ impl Converter<'_> {
             let own = |name: &str| get(&format!("database.defaultProvider.{name}"));
             let unknown = || {
                 text!(
-                    "the source uses Openfire's own database, whose address is unknown: import from Openfire's \
+                    "the backend uses Openfire's own database, whose URL is unknown: import from Openfire's \
                      directory"
                 )
             };
@@ -182,6 +187,8 @@ impl Converter<'_> {
         } else {
             jdbc::to_url(&get("jdbcProvider.connectionString").ok_or_else(incomplete)?, "", "")?
         };
+
+        let get_if = |is_used: bool, name: &str| if is_used { get(name) } else { None };
         Ok(settings([
             ("url", Some(url)),
             ("password", Some(password)),
@@ -197,20 +204,21 @@ impl Converter<'_> {
                         .to_lowercase(),
                 ),
             ),
-            ("users_query", get("jdbcUserProvider.allUsersSQL").filter(|_| has_users)),
+            ("users_query", get_if(has_users, "jdbcUserProvider.allUsersSQL")),
             (
                 "profile_query",
-                get("jdbcUserProvider.loadUserSQL").filter(|_| has_users),
+                get_if(has_users, "jdbcUserProvider.loadUserSQL"),
             ),
             (
                 "groups_query",
-                get("jdbcGroupProvider.userGroupsSQL").filter(|_| has_groups),
+                get_if(has_groups, "jdbcGroupProvider.userGroupsSQL"),
             ),
         ]))
     }
 }
 
-/// The attribute in a field of Openfire's, such as `{cn}`. A name of several attributes becomes the common name.
+/// Extracts the LDAP attribute from an Openfire field template such as `{cn}`. Falls back to `cn` if the template
+/// combines several attributes.
 fn attribute(field: &str) -> String {
     match field.matches('{').count() {
         0 | 1 => field.trim_matches(['{', '}', ' ']).to_owned(),
@@ -226,5 +234,5 @@ fn settings<const N: usize>(values: [(&str, Option<String>); N]) -> Settings {
 }
 
 fn incomplete() -> Text {
-    text!("its settings are not complete: add a source of accounts")
+    text!("the provider's settings are incomplete: add an authentication backend manually")
 }

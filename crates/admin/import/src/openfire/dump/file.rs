@@ -1,4 +1,4 @@
-//! Opens a dump: its compression, its encoding and its dialect.
+//! Opens a dump and detects its compression, encoding and SQL dialect.
 
 use std::{
     fs::File,
@@ -14,25 +14,26 @@ use i18n::{StaticText, Text, text};
 use super::lexer::Dialect;
 use crate::openfire::Progress;
 
-/// Bytes at the beginning of a file from which its kind is guessed.
+/// Number of leading bytes examined to detect the format.
 const START_BYTES: u64 = 64 * 1024;
 
-/// Counts the bytes that are read.
+/// A file reader that reports the bytes read as progress.
 struct Counted<'a>(File, &'a Progress);
 
-/// The error for a file that cannot be read.
+/// Turns an I/O error into a message for the operator.
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Text {
     let (file, why) = (path.display(), error.to_string());
     match error.kind() {
         io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
-            text!("{file} is damaged: {why}. Copy it again, or make a new dump")
+            text!("{file} is corrupt: {why}. Copy it again, or create a new dump")
         }
-        _ => text!("{file} cannot be read: {why}"),
+        _ => text!("failed to read {file}: {why}"),
     }
 }
 
-/// Opens a file as UTF-8, and guesses its dialect. Also returns whether its program ends each dump with a comment.
+/// Opens a dump as a UTF-8 stream. Also returns the detected dialect, and whether the tool that wrote the dump always
+/// ends it with a trailer comment.
 pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufRead + use<'a>, Dialect, bool), Text> {
     let failed = |error| unreadable(path, &error);
     let file = File::open(path).map_err(failed)?;
@@ -46,17 +47,18 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
         [b'P', b'G', b'D', b'M', b'P', ..] => {
             let file = path.display();
             return Err(text!(
-                "{file} is an archive of pg_dump: convert it with pg_restore --file openfire.sql {file}"
+                "{file} is a pg_dump archive: convert it with pg_restore --file openfire.sql {file}"
             ));
         }
         _ => Box::new(file),
     };
-    // Windows adds a byte order mark, and may change the file to UTF-16.
+
+    // Windows tools add a byte order mark and may convert the file to UTF-16.
     let (mut file, mut start) = (decoded(file, None), Vec::new());
-    // An error comes again when the parser gets there.
+    // Any read error will recur when the parser reaches this point.
     let _ = file.by_ref().take(START_BYTES).read_to_end(&mut start);
     let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();
-    let is_embedded = path.extension().is_some_and(|it| it == "script" || it == "log");
+    let is_embedded = path.extension().is_some_and(|ext| ext == "script" || ext == "log");
     let has = |signs: &[&str]| signs.iter().any(|sign| text.contains(sign));
     let dialect = match () {
         () if is_embedded || has(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
@@ -64,12 +66,13 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
         () if has(&["`", "/*!", "MySQL", "MariaDB", "ENGINE"]) => Dialect::Mysql,
         () => Dialect::Postgres,
     };
+
     let declared = ["SET NAMES ", "client_encoding = "]
         .iter()
         .find_map(|it| Some(text.split_once(it)?.1));
     let name = declared.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
     let name = name.map(|name| name.to_lowercase().replace("win", "windows-"));
-    // The tables repair `latin1` value by value, because such dumps often have UTF-8 in spite of it.
+    // Dumps declared as `latin1` often contain UTF-8, so `tables` decodes those one value at a time.
     let encoding = name.and_then(|name| Encoding::for_label(name.as_bytes()));
     let encoding = encoding.filter(|it| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(it));
     Ok((
@@ -79,7 +82,8 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     ))
 }
 
-/// The beginning of a dump, up to its first row. Users have written what follows, so it must not decide how the file is read.
+/// Returns the part of a dump before its first row. Row data is user-controlled and must not influence format
+/// detection.
 fn before_first_value(start: &str) -> &str {
     let lower = start.to_ascii_lowercase();
     let first = |words: &[&str], from: usize| {

@@ -1,29 +1,29 @@
-//! Splits SQL into tokens, while it is read.
+//! A streaming SQL tokenizer.
 
 use std::io::{self, BufRead};
 
-/// The kind of SQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Backslashes escape characters in texts.
+    /// Strings use backslash escapes.
     Mysql,
     /// Standard SQL, with `E'…'` and `$tag$…$tag$`.
     Postgres,
-    /// A line break ends a statement, and `\uXXXX` is a character.
+    /// Statements end at a newline, and strings use `\uXXXX` escapes.
     Hsqldb,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
-    /// A keyword, a name or a number.
+    /// A keyword, unquoted identifier or number.
     Word(String),
-    /// A name in quotes.
+    /// A quoted identifier.
     Name(String),
+    /// A string or hex literal, with escapes decoded.
     Text(Vec<u8>),
     Sign(u8),
     /// The end of a statement.
     End,
-    /// A text that does not end in its line, or a byte that SQL does not have.
+    /// A string left unterminated at the end of its line, or a byte that is invalid in SQL.
     Bad,
     Eof,
 }
@@ -31,9 +31,9 @@ pub(super) enum Token {
 pub(super) struct Lexer<R> {
     source: R,
     dialect: Dialect,
-    /// The line of the next byte.
+    /// Line number of the next byte.
     pub(super) line: u64,
-    /// Whether the comment was read with which `pg_dump` and `mysqldump` end.
+    /// Whether the trailer comment that ends `pg_dump` and `mysqldump` output has been seen.
     pub(super) is_complete: bool,
 }
 
@@ -47,7 +47,7 @@ impl<R: BufRead> Lexer<R> {
         }
     }
 
-    /// The next token. The end of the file inside of a text or a comment is an error.
+    /// Returns the next token. EOF inside a string or comment is an error.
     pub(super) fn next(&mut self) -> io::Result<Token> {
         loop {
             let Some(byte) = self.byte()? else {
@@ -82,7 +82,7 @@ impl<R: BufRead> Lexer<R> {
         }
     }
 
-    /// The rest of the line, without its line break; `None` at the end of the file.
+    /// Reads the rest of the line, without its terminator. Returns `None` at EOF.
     pub(super) fn rest_of_line(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         if self.source.read_until(b'\n', &mut line)? == 0 {
@@ -113,7 +113,7 @@ impl<R: BufRead> Lexer<R> {
         })
     }
 
-    /// Reads a text after its opening quote.
+    /// Reads a quoted string whose opening quote has already been consumed.
     fn text(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
         let mut text = Vec::new();
         loop {
@@ -144,7 +144,7 @@ impl<R: BufRead> Lexer<R> {
         }))
     }
 
-    /// Reads up to and including `end`. Returns what is before it.
+    /// Consumes input up to and including `end`, and returns the bytes before it.
     fn until(&mut self, end: &[u8]) -> io::Result<Vec<u8>> {
         let mut read = Vec::new();
         while !read.ends_with(end) {
@@ -169,7 +169,7 @@ impl<R: BufRead> Lexer<R> {
         self.byte()?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// Skips the next byte if it is this one.
+    /// Consumes the next byte if it equals `byte`, and returns whether it did.
     fn skip(&mut self, byte: u8) -> io::Result<bool> {
         let is_next = self.peek()? == Some(byte);
         self.source.consume(usize::from(is_next));
@@ -181,7 +181,7 @@ fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
-/// The byte that a backslash and this one stand for.
+/// Decodes the byte that follows a backslash.
 pub(super) fn unescaped(byte: u8) -> u8 {
     match byte {
         b'0' => 0,
@@ -196,7 +196,7 @@ pub(super) fn unescaped(byte: u8) -> u8 {
     }
 }
 
-/// HSQLDB writes each unit of UTF-16 outside of ASCII as `\uXXXX`. Any other backslash is itself.
+/// Decodes the `\uXXXX` escapes that HSQLDB writes for non-ASCII UTF-16 code units. Any other backslash is literal.
 fn without_unicode_escapes(text: Vec<u8>) -> Vec<u8> {
     let Some(escaped) = str::from_utf8(&text).ok().filter(|text| text.contains("\\u")) else {
         return text;

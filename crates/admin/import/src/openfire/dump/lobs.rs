@@ -1,4 +1,5 @@
-//! The large values of HSQLDB. A row has only the number of one, and the file `openfire.lobs` has its text in UTF-16.
+//! Reads HSQLDB large objects (LOBs). A row holds only the LOB ID; the text itself is stored as UTF-16 in
+//! `openfire.lobs`.
 
 use std::{
     collections::HashMap,
@@ -13,19 +14,19 @@ use i18n::{Text, text};
 use super::unreadable;
 use crate::openfire::tables::Tables;
 
-/// Size of a block of the file. Openfire does not change this default.
+/// HSQLDB's default LOB block size, which Openfire does not override.
 const BLOCK_BYTES: u64 = 32 * 1024;
 
-/// The open file.
+/// An open LOB file and its index.
 pub(crate) struct Lobs {
     path: PathBuf,
     file: File,
-    /// By number: the length in bytes, and the extents in their order, each with its
-    /// offset in the value, its first block and its number of blocks.
+    /// Maps each LOB ID to its length in bytes and its sorted extents. An extent is
+    /// `[offset within the LOB, first block, block count]`.
     values: HashMap<i64, (u64, Vec<[u64; 3]>)>,
 }
 
-/// The columns of HSQLDB's own tables, which its files do not define.
+/// Returns the columns of an HSQLDB system table, which the database files do not declare.
 pub(super) fn columns(table: &str) -> Option<Vec<String>> {
     let columns = match table {
         "lobs" => ["block_addr", "block_count", "block_offset", "lob_id"],
@@ -36,7 +37,7 @@ pub(super) fn columns(table: &str) -> Option<Vec<String>> {
 }
 
 impl Lobs {
-    /// Opens the file; `None` if no published item is in it.
+    /// Opens the LOB file. Returns `None` if no PubSub item refers to it.
     pub(crate) fn open(path: &Path, tables: &Tables) -> Result<Option<Self>, Text> {
         let mut values: HashMap<i64, (u64, Vec<[u64; 3]>)> = HashMap::new();
         let number = |row: &crate::openfire::tables::Row, column| row.int(column).unwrap_or(0).unsigned_abs();
@@ -48,6 +49,7 @@ impl Lobs {
             let extents = &mut values.entry(row.int("lob_id").unwrap_or(0)).or_default().1;
             extents.insert(extents.partition_point(|other| *other < extent), extent);
         }
+
         let mut used = Vec::new();
         tables.each("ofpubsubitem", |row| {
             used.extend(row.int("payload").filter(|number| values.contains_key(number)));
@@ -56,6 +58,7 @@ impl Lobs {
         if used.is_empty() {
             return Ok(None);
         }
+
         let file = File::open(path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => incomplete(path),
             _ => unreadable(path, &error),
@@ -65,12 +68,12 @@ impl Lobs {
             file,
             values,
         };
-        // A damaged file must be noticed before anything is imported.
+        // Read every referenced LOB now, to detect corruption before anything is imported.
         used.into_iter().try_for_each(|number| lobs.get(number).map(drop))?;
         Ok(Some(lobs))
     }
 
-    /// The text with this number; `None` if there is none.
+    /// Reads a LOB as text. Returns `None` if the ID is unknown.
     pub(crate) fn get(&self, number: i64) -> Result<Option<String>, Text> {
         let Some((length, extents)) = self.values.get(&number) else {
             return Ok(None);
@@ -96,7 +99,7 @@ impl Lobs {
 
 fn incomplete(path: &Path) -> Text {
     text!(
-        "{file}, which holds users' bookmarks and keys, is missing or damaged: copy the whole embedded-db directory \
+        "{file}, which holds users' bookmarks and keys, is missing or corrupt: copy the whole embedded-db directory \
          again",
         file = path.display()
     )

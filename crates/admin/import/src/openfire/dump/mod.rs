@@ -1,5 +1,7 @@
-//! Reads the rows in a dump of PostgreSQL or MySQL, and in the files of HSQLDB. No statement is run. Parsers for SQL want whole
-//! statements in memory, and know neither `COPY` nor HSQLDB. Only a few kinds of statements matter here.
+//! Extracts rows from PostgreSQL and MySQL dumps and from HSQLDB files, without executing any SQL.
+//!
+//! The parser is hand-written because general-purpose SQL parsers hold whole statements in memory and support neither
+//! `COPY` nor HSQLDB. Only a few statement types need to be recognized.
 
 mod file;
 mod lexer;
@@ -17,21 +19,21 @@ use parser::{Failure, Parser};
 pub(crate) use file::unreadable;
 pub(crate) use lobs::Lobs;
 
-/// Adds the rows in a file to `tables`. It may be compressed with gzip. Returns whether it is a file of HSQLDB.
+/// Reads the rows from a plain or gzipped file into `tables`. Returns whether the file is in HSQLDB format.
 pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> Result<bool, Text> {
     let (source, dialect, has_closing) = file::open(path, progress)?;
     let mut parser = Parser::new(source, dialect, tables);
     let (result, file, line) = (parser.statements(), path.display(), parser.line);
     match result {
         Ok(()) if has_closing && !parser.has_read_closing() => Err(text!(
-            "{file} is damaged: its last lines are missing. Copy it again, or make a new dump"
+            "{file} is truncated: its last lines are missing. Copy it again, or create a new dump"
         )),
         Ok(()) => Ok(dialect == Dialect::Hsqldb),
         Err(Failure::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Err(text!(
-            "{file} is damaged: it ends in the middle of line {line}. Copy it again, or make a new dump"
+            "{file} is truncated: it ends in the middle of line {line}. Copy it again, or create a new dump"
         )),
         Err(Failure::Syntax) => Err(text!(
-            "{file} is damaged at line {line}, or is not a database dump. Copy it again, or make a new dump"
+            "{file} is corrupt at line {line}, or is not a database dump. Copy it again, or create a new dump"
         )),
         Err(Failure::Io(error)) => Err(unreadable(path, &error)),
         Err(Failure::Other(error)) => Err(error),
@@ -43,7 +45,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// The values of `name` and `propValue`, or the error.
+    /// Parses `file` and asserts on the resulting `(name, propValue)` rows, or on a substring of the error.
     fn check(name: &str, file: &[u8], expected: Result<&[(&str, Option<&str>)], &str>) {
         let directory = tempfile::tempdir().unwrap();
         let (path, mut tables) = (directory.path().join(name), Collector::default());

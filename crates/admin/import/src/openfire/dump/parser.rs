@@ -1,4 +1,4 @@
-//! The statements that define tables and add rows.
+//! Parses the SQL statements that define and populate tables.
 
 use std::io::{self, BufRead};
 
@@ -10,18 +10,18 @@ use super::{
 };
 use crate::openfire::tables::{Collector, is_wanted};
 
-/// First words of statements that do not matter. Any other word means that the file is damaged.
+/// Leading keywords of statements that can be ignored. An unrecognized keyword means that the file is corrupt.
 const IGNORED: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
     disconnect truncate checkpoint flush analyze vacuum do call change reset refresh security savepoint optimize";
-/// First words of what `CREATE TABLE` lists besides columns.
+/// Keywords that introduce a constraint or index, rather than a column, in `CREATE TABLE`.
 const NO_COLUMNS: &str = "constraint primary key unique index foreign check fulltext spatial exclude";
 
-/// Values of a row.
+/// A row's values, with `None` for NULL.
 type Values = Vec<Option<Vec<u8>>>;
 
 pub(super) enum Failure {
     Io(io::Error),
-    /// The statement is not SQL as dumps have it.
+    /// The statement is outside the subset of SQL that dumps use.
     Syntax,
     Other(Text),
 }
@@ -29,10 +29,10 @@ pub(super) enum Failure {
 pub(super) struct Parser<'a, R> {
     lexer: Lexer<R>,
     token: Token,
-    /// The line of the token.
+    /// Line number of the current token.
     pub(super) line: u64,
     dialect: Dialect,
-    /// The present database, and its present schema.
+    /// The current database and schema.
     scope: [String; 2],
     tables: &'a mut Collector,
 }
@@ -49,12 +49,12 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
     }
 
-    /// Whether the comment was read with which `pg_dump` and `mysqldump` end.
+    /// Returns whether the trailer comment that ends `pg_dump` and `mysqldump` output has been seen.
     pub(super) fn has_read_closing(&self) -> bool {
         self.lexer.is_complete
     }
 
-    /// Reads all statements.
+    /// Parses statements until EOF.
     pub(super) fn statements(&mut self) -> Result<(), Failure> {
         loop {
             match self.advance()? {
@@ -70,10 +70,10 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
     }
 
-    /// Reads a statement after its first word.
+    /// Parses the rest of a statement, given its leading keyword.
     fn statement(&mut self, first: &str) -> Result<(), Failure> {
         if first == "delimiter" {
-            // The statements of a trigger or a procedure follow.
+            // Skip the trigger or procedure body that follows.
             while self
                 .lexer
                 .rest_of_line()?
@@ -81,6 +81,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             {}
             return Ok(());
         }
+
         self.advance()?;
         match first {
             "create" => self.create()?,
@@ -97,9 +98,10 @@ impl<'a, R: BufRead> Parser<'a, R> {
             other if IGNORED.split_whitespace().any(|known| known == other) => {}
             _ => return Err(Failure::Syntax),
         }
+
         while self.token != Token::End {
             match self.token {
-                // HSQLDB ends each line. Other dumps may lack the last semicolon.
+                // HSQLDB terminates every line, but other dumps may omit the final semicolon.
                 Token::Eof if self.dialect == Dialect::Hsqldb => {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
@@ -131,10 +133,11 @@ impl<'a, R: BufRead> Parser<'a, R> {
         };
         if is_cached {
             return Err(Failure::Other(text!(
-                "the table {name} is in the file openfire.data, which cannot be read: run SCRIPT 'all.script' in the SQL \
-                 tool of HSQLDB, and import that file"
+                "the table {name} is stored in openfire.data, which Hearth cannot read: run SCRIPT 'all.script' in \
+                 HSQLDB's SQL tool, and import the resulting file"
             )));
         }
+
         let mut columns = Vec::new();
         while matches!(self.token, Token::Sign(b'(' | b',')) {
             match self.advance()? {
@@ -172,7 +175,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             let line = self.line;
             match self.row() {
                 Ok(values) => self.add((&schema, &name), &positions, values, line)?,
-                // The next line is the next statement in any case.
+                // HSQLDB has one statement per line, so parsing can resume on the next line.
                 Err(Failure::Syntax) if self.dialect == Dialect::Hsqldb => {
                     self.tables.unreadable.push((name.clone(), line));
                 }
@@ -185,7 +188,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
     }
 
-    /// PostgreSQL: a line for each row, with tabs between the values.
+    /// Parses a PostgreSQL `COPY` block, which has one line of tab-separated values per row.
     fn copy(&mut self) -> Result<(), Failure> {
         let table = self.table()?;
         let positions = table
@@ -197,6 +200,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             has_rows |= self.is("stdin");
             self.advance()?;
         }
+
         self.lexer.rest_of_line()?;
         while has_rows {
             self.line = self.lexer.line;
@@ -205,7 +209,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
                 .rest_of_line()?
                 .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
             has_rows = row != b"\\.";
-            if let Some(((schema, name), positions)) = table.as_ref().zip(positions.as_ref()).filter(|_| has_rows) {
+            if has_rows && let Some(((schema, name), positions)) = table.as_ref().zip(positions.as_ref()) {
                 let values = row.split(|byte| *byte == b'\t').map(copied_value).collect();
                 self.add((schema, name), positions, values, self.line)?;
             }
@@ -213,7 +217,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
-    /// HSQLDB's log: `DELETE FROM T WHERE A=1 AND B IS NULL`.
+    /// Parses a deletion from the HSQLDB log, such as `DELETE FROM T WHERE A=1 AND B IS NULL`.
     fn delete(&mut self) -> Result<(), Failure> {
         self.skip("from")?;
         let Some((schema, name)) = self.table()? else {
@@ -250,7 +254,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             .map_err(Failure::Other)
     }
 
-    /// Reads the name of a table. Returns its schema and its name if it is wanted.
+    /// Parses a table name into `(schema, name)`. Returns `None` if the import does not need the table.
     fn table(&mut self) -> Result<Option<(String, String)>, Failure> {
         let ([mut database, mut schema], mut name) = (self.scope.clone(), self.name()?);
         while self.token == Token::Sign(b'.') {
@@ -272,7 +276,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }))
     }
 
-    /// Reads a list of columns, if there is one. Returns the positions of the values of the following rows.
+    /// Parses an optional column list. Returns the column index for each value in the rows that follow.
     fn positions(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, Failure> {
         let mut positions = Vec::new();
         while matches!(self.token, Token::Sign(b'(' | b',')) {
@@ -284,13 +288,14 @@ impl<'a, R: BufRead> Parser<'a, R> {
             self.advance()?;
             return Ok(positions);
         }
+
         let table = self.tables.table(schema, name);
-        if let Some(columns) = lobs::columns(name).filter(|_| table.columns().is_empty()) {
+        if table.columns().is_empty() && let Some(columns) = lobs::columns(name) {
             table.define(columns);
         }
         match table.columns().len() {
             0 => Err(Failure::Other(text!(
-                "the dump does not name the columns of the table {name}: make a dump with the structure of the tables"
+                "the dump does not name the columns of table {name}: create a dump that includes the schema"
             ))),
             count => Ok((0..count).collect()),
         }
@@ -309,7 +314,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
     }
 
-    /// Reads up to the next comma or closing parenthesis. Of `_binary 'a'` and `'a'::text`, the value is the text.
+    /// Parses a value up to the next comma or closing parenthesis. Introducers and casts, as in `_binary 'a'` and
+    /// `'a'::text`, are ignored.
     fn value(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let (mut text, mut word, mut depth) = (None, Vec::new(), 0);
         while !self.is("and") || depth > 0 {
@@ -342,7 +348,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         matches!(&self.token, Token::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
-    /// Skips the token if it is this keyword.
+    /// Consumes the current token if it is `keyword`, and returns whether it did.
     fn skip(&mut self, keyword: &str) -> Result<bool, Failure> {
         Ok(self.is(keyword) && self.advance().map(|_| true)?)
     }
@@ -360,7 +366,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 }
 
-/// A value in the text format of `COPY`.
+/// Decodes a field in `COPY` text format.
 fn copied_value(field: &[u8]) -> Option<Vec<u8>> {
     let (mut value, mut bytes) = (Vec::with_capacity(field.len()), field.iter().copied());
     while let Some(byte) = bytes.next() {

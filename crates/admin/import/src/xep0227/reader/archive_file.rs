@@ -1,5 +1,5 @@
-//! Message archive of an account that is not created yet. It may be larger than the memory, so it is kept in a temporary
-//! file that has no name.
+//! Spools the message archive for an account that has not been created yet. The archive may not fit in memory, so it
+//! goes to an anonymous temporary file.
 
 use std::{
     fs::File,
@@ -8,13 +8,13 @@ use std::{
 
 use protocol::{Element, ns};
 
-/// Size from which a part of an archive is complete, in bytes.
+/// Size at which an archive chunk is considered full.
 const PART_BYTES: usize = 4 * 1024 * 1024;
 
-/// Messages, each behind its length.
+/// A temporary file of length-prefixed messages.
 pub struct ArchiveFile(BufWriter<File>);
 
-/// The messages of an [`ArchiveFile`], in parts.
+/// Reads an [`ArchiveFile`] back in chunks.
 pub struct ArchiveParts(BufReader<File>);
 
 impl ArchiveFile {
@@ -37,7 +37,7 @@ impl ArchiveFile {
 }
 
 impl ArchiveParts {
-    /// Returns the next messages, as an `archive` element; `None` at the end.
+    /// Returns the next chunk of messages as an `archive` element, or `None` at EOF.
     pub fn next_part(&mut self) -> io::Result<Option<String>> {
         let mut messages = String::new();
         while messages.len() < PART_BYTES && self.read_message(&mut messages)? {}
@@ -45,7 +45,7 @@ impl ArchiveParts {
         Ok((!messages.is_empty()).then(archive))
     }
 
-    /// Appends the next message. Returns `false` at the end.
+    /// Appends the next message to `to`. Returns `false` at EOF.
     fn read_message(&mut self, to: &mut String) -> io::Result<bool> {
         let mut length = [0; 8];
         match self.0.read_exact(&mut length) {

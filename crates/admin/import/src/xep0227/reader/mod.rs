@@ -1,5 +1,6 @@
-//! Reads the accounts of an XEP-0227 document from its files. An `include` element (XInclude) stands for the element in
-//! another file, and may be where §5 allows it: in the document, a host or a user.
+//! Streams accounts from an XEP-0227 document that may span several files.
+//!
+//! XInclude `include` elements are resolved wherever §5 allows them: directly inside the root, a host or a user.
 
 mod archive_file;
 mod openfire;
@@ -24,71 +25,72 @@ use user_reader::{UserReader, is_archive};
 
 pub use archive_file::{ArchiveFile, ArchiveParts};
 
-/// Maximum number of files that include each other in a row. The layout that the XEP suggests needs three.
+/// Maximum include depth. The layout that the XEP suggests needs three levels.
 const DEPTH_MAX: usize = 8;
-/// Maximum number of included files, enough for one per account of a large server.
+/// Maximum number of included files, enough for one per account on a large server.
 const FILES_MAX: usize = 1_000_000;
 
-/// Maximum number of elements and texts of one account.
+/// Maximum number of element and text nodes per account.
 const NODES_MAX: usize = 900_000;
 
-/// Problem of a file in Openfire's own format if there are several hosts.
-const NO_HOST: &str = "does not say to which host its accounts belong: name the host with --host";
+/// Error for a file in Openfire's native format when the server has several hosts.
+const NO_HOST: &str = "does not specify which host its accounts belong to: use --host";
 
-/// The accounts of a document, one by one.
+/// An iterator over the accounts in a document.
 pub struct AccountReader {
-    /// Host of the accounts in Openfire's own format, which does not name it. `None`: there are several.
+    /// Host for accounts in Openfire's native format, which does not specify one. `None` if the server has several
+    /// hosts.
     default_host: Option<String>,
-    /// Directory of the first file. Only files in it are included. `None` for standard input.
+    /// The root file's directory, to which includes are confined. `None` for standard input.
     directory: Option<PathBuf>,
-    /// Files that are being read, the first one first.
+    /// Stack of open files, with the root file at the bottom.
     open: Vec<OpenFile>,
-    /// Files with hosts and accounts. Each is read once, so they cannot include each other without end.
+    /// Host and account files opened so far. Each is read only once, which prevents include cycles.
     known: HashSet<PathBuf>,
 }
 
-/// An account, or a part of the document that is not imported.
+/// An account, or a problem that caused part of the document to be skipped.
 pub enum Found {
-    /// An account, as a `user` element. Its message archive is in a file, unless it was included from another one.
+    /// A parsed account. Its message archive is spooled to a temporary file, unless it came from an include.
     Account {
-        /// Domain of its host.
+        /// Domain of the account's host.
         host: String,
         /// The `user` element, without the archive.
         user: Element,
-        /// Its message archive.
+        /// The spooled message archive, if any.
         archive: Option<ArchiveFile>,
-        /// A line in which characters were replaced, because XML does not allow them.
+        /// First line on which invalid XML characters were replaced, if any.
         replaced_in: Option<u64>,
     },
-    /// A file or an account that cannot be read. Reading goes on after it.
+    /// An unreadable file or account. Iteration continues after it.
     Problem {
-        /// Name of the file, or address of the account.
+        /// File name or account JID.
         place: String,
-        /// What is wrong with it.
+        /// Description of the problem, phrased to follow the location.
         why: String,
     },
 }
 
 struct OpenFile {
     name: String,
-    /// Directory of the file, for the names in it.
+    /// Base directory for the file's relative includes.
     directory: PathBuf,
     source: LenientXml<'static>,
     reader: DocumentReader,
-    /// The open elements around the accounts, without their content.
+    /// The open ancestor elements of the current account, without their children.
     containers: Vec<Element>,
-    /// Bytes that the reader gets before those of the file, after a bad account.
+    /// Bytes to replay into the parser, ahead of the file's own, when recovering from a malformed account.
     restart: Vec<u8>,
-    /// Host of the accounts at the present position.
+    /// The host currently being read.
     host: Option<String>,
-    /// The account at the present position.
+    /// The account currently being read.
     user: Option<UserReader>,
     /// Size of the last part, in bytes.
     part_bytes: usize,
 }
 
 impl AccountReader {
-    /// Reads a document. `file` is its name; without one, it cannot include others.
+    /// Creates a reader over `source`. `file` is the document's path, without which includes cannot be resolved.
     pub fn new(file: Option<&Path>, source: Box<dyn BufRead>, default_host: Option<String>) -> Self {
         let path = file.and_then(|file| fs::canonicalize(file).ok());
         let directory = path.as_deref().and_then(Path::parent).map(Path::to_path_buf);
@@ -102,9 +104,9 @@ impl AccountReader {
         }
     }
 
-    /// Handles a part of the last file. After an error, reading goes on with the next account.
+    /// Handles one part from the innermost open file. On error, the caller resumes at the next account.
     fn part(&mut self, part: DocumentPart) -> Result<Option<Found>, String> {
-        let file = self.open.last_mut().expect("the part comes from a file");
+        let file = self.open.last_mut().expect("a file is open");
         if let Some(mut user) = file.user.take() {
             let next = match &part {
                 DocumentPart::Start(next) if is_user(next) => Some(start_tag(next)),
@@ -113,7 +115,7 @@ impl AccountReader {
             };
             if let Some(next) = next {
                 file.user = Some(user);
-                let skipped = file.skipped("does not end");
+                let skipped = file.skipped("has no end tag");
                 file.restart_with(&next);
                 return Ok(Some(skipped));
             }
@@ -125,6 +127,7 @@ impl AccountReader {
             file.user = Some(user);
             return added.map(|_| None);
         }
+
         match &part {
             DocumentPart::Start(head) if !is_user(head) => file.containers.push(head.clone()),
             DocumentPart::End => drop(file.containers.pop()),
@@ -133,7 +136,7 @@ impl AccountReader {
         match part {
             DocumentPart::Start(head) if is_user(&head) => file.user = Some(UserReader::new(head)),
             DocumentPart::Start(head) if is_archive(&head) => {
-                return Err("has a message archive that belongs to no account".to_owned());
+                return Err("has a message archive outside any account".to_owned());
             }
             DocumentPart::Start(head) if openfire::is_root(&head) => {
                 file.host = Some(self.default_host.clone().ok_or(NO_HOST)?);
@@ -145,24 +148,26 @@ impl AccountReader {
         Ok(None)
     }
 
-    /// Handles an element of a document or host, or the root element of a file. An account may have an archive.
+    /// Handles a complete child of the root or of a host, or a file's root element. `archive` is set only for an
+    /// account.
     fn element(&mut self, element: Element, archive: Option<ArchiveFile>) -> Option<Found> {
         let file = self.open.last()?;
         if element.is("include", ns::XINCLUDE) {
             let place = file.name.clone();
             return self.include(&element).err().map(|why| Found::Problem { place, why });
         }
-        if let Some(host) = file.host.as_ref().filter(|_| openfire::is_user(&element)) {
+        if let Some(host) = &file.host && openfire::is_user(&element) {
             let host = host.clone();
             return Some(self.account(host, openfire::convert(&element), None));
         }
+
         let is_user = is_user(&element);
         let why = match &file.host {
             Some(host) if is_user => {
                 let host = host.clone();
                 return Some(self.account(host, element, archive));
             }
-            None if is_user => "has an account that belongs to no host",
+            None if is_user => "has an account outside any host",
             _ if file.reader.is_complete() && !is_container(&element) => {
                 "is not an XEP-0227 document: its root element is not server-data"
             }
@@ -174,13 +179,13 @@ impl AccountReader {
         })
     }
 
-    /// Continues with another file.
+    /// Opens an included file and pushes it onto the stack.
     fn include(&mut self, include: &Element) -> Result<(), String> {
-        let parent = self.open.last().expect("the element comes from a file");
+        let parent = self.open.last().expect("a file is open");
         let path = self.locate(include, &parent.directory)?;
         let name = path.display().to_string();
         if self.open.len() >= DEPTH_MAX || self.known.len() >= FILES_MAX {
-            return Err(format!("includes {name}, but too many files were included before it"));
+            return Err(format!("includes {name}, which exceeds the limit on included files"));
         }
         let source = File::open(&path).map_err(|error| format!("includes {name}, which cannot be read: {error}"))?;
         let directory = path.parent().map(Path::to_path_buf).unwrap_or_default();
@@ -206,10 +211,10 @@ impl AccountReader {
         }
     }
 
-    /// Replaces the `include` elements of a user by the elements in their files. Those further inside are data of the
-    /// user and stay (§6).
+    /// Resolves the `include` elements directly inside `user`. More deeply nested ones are user data and are left alone
+    /// (§6).
     fn include_parts(&self, user: &mut Element) -> Result<(), String> {
-        let from = &self.open.last().expect("the user comes from a file").directory;
+        let from = &self.open.last().expect("a file is open").directory;
         let mut bytes_left = PORTABLE_MAX_BYTES as u64;
         for node in &mut user.nodes {
             let Node::Element(part) = node else { continue };
@@ -232,27 +237,28 @@ impl AccountReader {
         Ok(())
     }
 
-    /// Finds an included file. A document from elsewhere must not be able to read any other file of this machine.
+    /// Resolves an include's path. Documents are untrusted, so the path must not escape the root file's directory.
     fn locate(&self, include: &Element, from: &Path) -> Result<PathBuf, String> {
         let href = include.get("href").unwrap_or_default();
         let is_other_kind = include.get("xpointer").is_some() || include.get("parse").is_some_and(|kind| kind != "xml");
         let first = href.split('/').next().unwrap_or_default();
         if is_other_kind || first.is_empty() || first.contains(':') {
             return Err(format!(
-                "includes {href:?}: only relative names of XML files are supported"
+                "includes {href:?}: only relative paths to XML files are supported"
             ));
         }
         let Some(directory) = &self.directory else {
             return Err(format!(
-                "includes {href:?}: give the name of the file instead of standard input"
+                "includes {href:?}: pass the document as a file instead of on standard input"
             ));
         };
-        // The value is a URI, but some servers write the plain name.
+
+        // `href` is a URI, but some servers write the file name without percent-encoding it.
         let names = [decode(href), href.to_owned()];
         let found = names.iter().find_map(|name| fs::canonicalize(from.join(name)).ok());
         let path = found.ok_or_else(|| format!("includes {href:?}, which does not exist"))?;
         if self.known.contains(&path) {
-            return Err(format!("includes {href:?}, which is read already"));
+            return Err(format!("includes {href:?}, which has already been read"));
         }
         if path.starts_with(directory) && path.is_file() {
             return Ok(path);
@@ -309,7 +315,7 @@ impl OpenFile {
         }
     }
 
-    /// Gives up the present account, and describes its problem.
+    /// Abandons the current account and returns a report of the problem.
     fn skipped(&mut self, why: &str) -> Found {
         let (line, name) = (self.source.line(), &self.name);
         self.source.take_replacement();
@@ -320,7 +326,7 @@ impl OpenFile {
         Found::Problem { place, why }
     }
 
-    /// Skips to the next account or host, after an error. Returns `false` if there is none.
+    /// Recovers from an error by skipping to the next account or host. Returns `false` if there is none.
     fn find_next_account(&mut self) -> bool {
         let mut tag = Vec::new();
         while self.host.is_some() && self.source.read_until(b'>', &mut tag).is_ok_and(|count| count > 0) {
@@ -336,14 +342,14 @@ impl OpenFile {
         false
     }
 
-    /// Continues with a new parser, which gets this tag inside of the open elements.
+    /// Starts a fresh parser and primes it with the open ancestor elements, followed by `tag`.
     fn restart_with(&mut self, tag: &str) {
         let open: String = std::mem::take(&mut self.containers).iter().map(start_tag).collect();
         self.restart = (open + tag).into_bytes();
         self.reader = DocumentReader::new(limits(), is_container);
     }
 
-    /// Returns the next part; `None` at the end of the file.
+    /// Returns the next part, or `None` at EOF.
     fn next_part(&mut self) -> Result<Option<DocumentPart>, String> {
         self.part_bytes = 0;
         if !self.restart.is_empty() {
@@ -355,6 +361,7 @@ impl OpenFile {
                 return Ok(part);
             }
         }
+
         loop {
             let bytes = self
                 .source
@@ -364,7 +371,7 @@ impl OpenFile {
                 if self.reader.is_complete() {
                     return Ok(None);
                 }
-                return Err("is not well-formed XML: it ends too early".to_owned());
+                return Err("is not well-formed XML: unexpected end of file".to_owned());
             }
             let mut rest = bytes;
             let part = self.reader.next(&mut rest).map_err(|error| describe(&error))?;
@@ -378,16 +385,16 @@ impl OpenFile {
     }
 }
 
-/// Address of an account in a document.
+/// Returns the bare JID for a `user` element on `host`.
 pub fn address(host: &str, user: &Element) -> String {
     format!("{}@{host}", user.get("name").unwrap_or_default())
 }
 
-/// The start tag of an element without content.
+/// Serializes a childless element as a start tag.
 fn start_tag(element: &Element) -> String {
     let empty = element.to_xml();
     let open = empty.strip_suffix("/>").unwrap_or(&empty);
-    // The parser has not kept the prefixes of the file. These are the usual ones.
+    // The parser discards the file's namespace prefixes, so redeclare the common ones.
     format!(
         "{open} xmlns:xi='{}' xmlns:tigase='tigase:xep-0227:user:0'>",
         ns::XINCLUDE
@@ -402,14 +409,15 @@ fn is_user(element: &Element) -> bool {
     is_portable(element) && element.name == "user"
 }
 
-/// Whether the content of the element is read part by part.
+/// Returns whether the element's children are streamed individually rather than buffered.
 fn is_container(element: &Element) -> bool {
     is_portable(element) && matches!(element.name.as_str(), "server-data" | "host" | "user")
         || is_archive(element)
         || openfire::is_root(element)
 }
 
-/// Limits for a part of an account, below those of the server, which gets it three levels deeper in a document.
+/// Returns the parser limits for one part of an account. They are stricter than the server's, which receives the part
+/// nested three levels deep in a document.
 fn limits() -> Limits {
     Limits {
         stanza_bytes: PORTABLE_MAX_BYTES,

@@ -1,18 +1,18 @@
-//! The XML format of Openfire's plugin *User Import Export*. Its users are converted to XEP-0227.
+//! Converts users from the XML format of Openfire's *User Import Export* plugin to XEP-0227.
 
 use protocol::{Element, ns};
 
-/// Whether this is the root element of such a file.
+/// Returns whether `element` is the root of a plugin export.
 pub(super) fn is_root(element: &Element) -> bool {
     element.is("Openfire", "")
 }
 
-/// Whether this is a user in such a file.
+/// Returns whether `element` is a user in a plugin export.
 pub(super) fn is_user(element: &Element) -> bool {
     element.is("User", "")
 }
 
-/// Converts a user. Accounts have no name and no e-mail address here, so these become a vCard.
+/// Converts a user. Hearth accounts have no name or email fields, so those go into a vCard.
 pub(super) fn convert(user: &Element) -> Element {
     let roster = user.elements().filter(|part| part.is("Roster", ""));
     let items: Vec<&Element> = roster
@@ -32,7 +32,7 @@ pub(super) fn convert(user: &Element) -> Element {
     converted
 }
 
-/// Text of a child; `None` if there is none.
+/// Returns a child element's text, or `None` if the child is missing or empty.
 fn text(parent: &Element, name: &str) -> Option<String> {
     let text = parent.find(name, "").map(Element::own_text);
     text.filter(|text| !text.is_empty())
@@ -59,7 +59,7 @@ fn contact(item: &Element) -> Element {
         .children_from(groups.map(|group| Element::new("group", ns::ROSTER).text(group.own_text())))
 }
 
-/// A subscription request that the user has not answered yet.
+/// Builds a pending inbound subscription request.
 fn request(item: &Element) -> Element {
     Element::new("presence", ns::CLIENT)
         .maybe_attr("from", item.get("jid"))

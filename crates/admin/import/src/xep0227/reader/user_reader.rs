@@ -1,4 +1,4 @@
-//! Reads one account of a document part by part, because its message archive may be larger than the memory.
+//! Reads one account incrementally, because its message archive may not fit in memory.
 
 use std::io;
 
@@ -7,22 +7,21 @@ use protocol::{Element, element::Node, ns, stream::DocumentPart};
 use super::archive_file::ArchiveFile;
 use crate::xep0227::PORTABLE_MAX_BYTES;
 
-/// An account that is being read.
+/// A partially read account.
 pub(super) struct UserReader {
     user: Element,
-    /// Size of the parts so far, without the archive.
+    /// Bytes read so far, excluding the archive.
     bytes: usize,
     is_in_archive: bool,
     archive: Option<ArchiveFile>,
 }
 
-/// Whether this is a message archive.
 pub(super) fn is_archive(element: &Element) -> bool {
     element.is("archive", ns::PORTABLE_ARCHIVE)
 }
 
 impl UserReader {
-    /// Begins with the `user` element, which has no content yet.
+    /// Starts an account from its `user` start tag.
     pub(super) fn new(user: Element) -> Self {
         Self {
             user,
@@ -32,15 +31,15 @@ impl UserReader {
         }
     }
 
-    /// Adds a part that had this many bytes. Returns whether the account is complete. The error is a clause about the
-    /// document.
+    /// Adds a part that occupied `bytes` bytes of input, and returns whether the account is complete. Error messages
+    /// are phrased to follow the document's name.
     pub(super) fn add(&mut self, part: DocumentPart, bytes: usize) -> Result<bool, String> {
         match part {
             DocumentPart::Start(head) if is_archive(&head) && !self.is_in_archive => self.is_in_archive = true,
-            DocumentPart::Start(_) => return Err("has an account or an archive inside of another one".to_owned()),
+            DocumentPart::Start(_) => return Err("has an account or archive nested inside another".to_owned()),
             DocumentPart::Element(message) if self.is_in_archive => self
                 .add_message(&message)
-                .map_err(|error| format!("has a message archive that cannot be kept in a temporary file: {error}"))?,
+                .map_err(|error| format!("has a message archive that cannot be written to a temporary file: {error}"))?,
             DocumentPart::Element(part) => {
                 self.bytes += bytes;
                 if self.bytes > PORTABLE_MAX_BYTES {
@@ -62,7 +61,7 @@ impl UserReader {
         self.archive.insert(archive).add(message)
     }
 
-    /// The account, and its message archive.
+    /// Returns the `user` element and its spooled archive.
     pub(super) fn finish(self) -> (Element, Option<ArchiveFile>) {
         (self.user, self.archive)
     }
