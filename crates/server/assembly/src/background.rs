@@ -1,8 +1,8 @@
-//! Tasks that end with their node.
+//! Background tasks tied to the lifetime of a node.
 
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Background tasks, and the token that stops them.
+/// A set of background tasks and their cancellation token.
 #[derive(Clone, Default)]
 pub struct Background {
     /// Cancelled after the node has left the cluster.
@@ -12,7 +12,7 @@ pub struct Background {
 }
 
 impl Background {
-    /// Starts a task that finishes its work when the token is cancelled.
+    /// Spawns a task that is responsible for shutting itself down when the token is cancelled.
     pub fn spawn<F>(&self, task: impl FnOnce(CancellationToken) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -20,7 +20,7 @@ impl Background {
         self.tasks.spawn(task(self.stop.clone()));
     }
 
-    /// Starts a task that is dropped when the token is cancelled.
+    /// Spawns a task that is dropped when the token is cancelled.
     pub fn spawn_until_stopped<F>(&self, task: F)
     where
         F: Future + Send + 'static,

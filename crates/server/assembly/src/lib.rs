@@ -1,10 +1,10 @@
-//! The one assembly of an XMPP server, shared by the binary, the tests and the fuzzer.
+//! Assembles an XMPP server from its subsystems. The binary, the tests and the fuzzer all use this wiring.
 //!
 //! 1. A [`Platform`] supplies the clock, randomness, network and runtime. It opens the database and creates the
 //!    authenticator.
 //! 2. [`Server::assemble`] wires the router, the features and the optional subsystems of its [`Parts`].
 //! 3. [`PendingNode`] connects the server to the cluster, and lets the caller add RPC handlers.
-//! 4. A [`Node`] serves the listeners that it is given, runs the background tasks, and stops in order.
+//! 4. A [`Node`] accepts connections on the caller's listeners, runs the background tasks, and shuts down gracefully.
 //!
 //! A caller without sockets stops after step 2. It passes client connections to
 //! [`c2s::Server::serve_connection`], and other nodes to [`router::Router::join`].

@@ -1,4 +1,4 @@
-//! What a server takes from its environment.
+//! The operating system facilities that a server depends on, which tests and simulations can replace.
 
 use std::{cell::Cell, marker::PhantomData, sync::Arc};
 
@@ -20,19 +20,19 @@ thread_local! {
 /// A substituted platform reaches the whole server only after [`Platform::install_on_this_thread`].
 #[derive(Clone)]
 pub struct Platform {
-    /// Wall clock behind [`Storage::clock`]: message IDs, stored times, expiry and logins.
+    /// Wall clock returned by [`Storage::clock`]. Used for message IDs, stored timestamps, expiry and logins.
     pub clock: Arc<dyn Clock>,
     /// Source of IDs, jitter, nonces, salts and tokens.
     pub random: Arc<dyn Random>,
     /// Replaces TCP for listeners, s2s and cluster links once the platform is installed.
     pub network: Option<Arc<dyn VirtualNetwork>>,
-    /// Runtime of the cluster engine. With `None`, it gets dedicated threads, so that load cannot delay its leases.
-    /// An installed platform always uses the caller's runtime.
+    /// Runtime for the cluster engine. If `None`, the engine gets dedicated threads so that load cannot delay lease
+    /// renewals. An installed platform always uses the caller's runtime.
     pub cluster_runtime: Option<Handle>,
 }
 
 impl Platform {
-    /// The operating system's clock, randomness, network and threads.
+    /// Returns a platform that uses the operating system's clock, randomness, network and threads.
     #[must_use]
     pub fn system() -> Self {
         Self {
@@ -65,7 +65,8 @@ impl Platform {
         PlatformGuard(PhantomData)
     }
 
-    /// An installed platform keeps the engine on this thread, because the engine and its fence must share a clock.
+    /// Selects the runtime for the cluster engine. An installed platform keeps the engine on this thread, because the
+    /// engine and its fence must share a clock.
     pub(crate) fn engine_runtime(&self) -> Option<Handle> {
         if !IS_INSTALLED.get() {
             assert!(self.network.is_none(), "a virtual network needs an installed platform");
@@ -88,7 +89,7 @@ impl Platform {
         Storage::open(&options).await
     }
 
-    /// Creates the authenticator. Without a pepper, there are no login tokens.
+    /// Creates the authenticator. Login tokens are disabled if `token_pepper` is `None`.
     ///
     /// # Errors
     /// If the database is unavailable.
@@ -111,7 +112,7 @@ fn assert_single_thread(runtime: &Handle) {
     );
 }
 
-/// Uninstalls a [`Platform`] when dropped. It cannot leave its thread.
+/// Uninstalls a [`Platform`] when dropped. Not `Send`, because the installation is thread-local.
 pub struct PlatformGuard(PhantomData<*const ()>);
 
 impl Drop for PlatformGuard {
@@ -126,7 +127,7 @@ impl Drop for PlatformGuard {
 
 #[cfg(test)]
 mod tests {
-    #![expect(clippy::unwrap_used, reason = "a failed step ends the test")]
+    #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
     use std::net::Ipv4Addr;
 

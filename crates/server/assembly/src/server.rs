@@ -13,16 +13,16 @@ use router::{Feature, Router};
 use storage::{Host, Storage};
 use transport::{Certificates, TlsServer};
 
-/// A standalone XMPP server without listeners. Clones share it.
+/// A standalone XMPP server without listeners. Clones are handles to the same server.
 #[derive(Clone)]
 pub struct Server {
-    /// The router.
+    /// Routes stanzas between sessions, services and remote servers.
     pub router: Arc<Router>,
     /// Authentication for all entry points.
     pub authenticator: Authenticator,
-    /// The clustered cache.
+    /// Cache that is replicated once the node joins a cluster.
     pub cache: ClusteredCache,
-    /// Settings of the features.
+    /// Live settings for the built-in features.
     pub feature_settings: im::LiveSettings,
     pub(crate) rooms: Option<Rooms>,
     pub(crate) clients: Option<Arc<c2s::Server>>,
@@ -30,13 +30,15 @@ pub struct Server {
     pub(crate) components: Option<Arc<component::Server>>,
 }
 
-/// Settings and subsystems of a [`Server`]. The default is a router with the built-in features. The binary sets every
-/// field; a test leaves out the subsystems that it fakes or does not need.
+/// Settings and optional subsystems for a [`Server`].
+///
+/// The default is a router with the built-in features. The binary sets every field, while tests omit the subsystems
+/// they fake or do not need.
 #[derive(Default)]
 pub struct Parts {
-    /// Initial settings of the router.
+    /// Initial router settings.
     pub router: router::Settings,
-    /// Settings of the features.
+    /// Live settings for the built-in features.
     pub features: im::LiveSettings,
     /// Features that run after the built-in ones.
     pub extra_features: Vec<Arc<dyn Feature>>,
@@ -50,11 +52,11 @@ pub struct Parts {
     pub federation: Option<Federation>,
     /// External components.
     pub components: Option<component::LiveSettings>,
-    /// Properties whose changes reconfigure the router, and the domains of rooms and components.
+    /// If set, property changes reconfigure the router and update the room and component domains.
     pub properties: Option<Current>,
 }
 
-/// Inputs of the c2s subsystem.
+/// Configuration for the c2s subsystem.
 pub struct Clients {
     /// For STARTTLS and direct TLS.
     pub tls: TlsServer,
@@ -62,20 +64,20 @@ pub struct Clients {
     pub settings: Live<c2s::Settings>,
 }
 
-/// Inputs of the s2s subsystem.
+/// Configuration for the s2s subsystem.
 pub struct Federation {
     /// For incoming and outgoing streams.
     pub tls: s2s::Tls,
-    /// Certificates of the hosts.
+    /// Certificates for the virtual hosts.
     pub certificates: Arc<Certificates>,
     /// Routes, limits and policy.
     pub settings: s2s::LiveSettings,
-    /// Secret behind dialback keys (XEP-0185).
+    /// Secret from which dialback keys are derived (XEP-0185).
     pub dialback_secret: s2s::SecretSource,
 }
 
 impl Server {
-    /// Builds a server, and loads the shared groups and the block list.
+    /// Builds a server and loads the shared groups and the blocklist.
     ///
     /// # Errors
     /// If the database is unavailable.
@@ -91,7 +93,7 @@ impl Server {
             Some(settings) => {
                 let ownership = Arc::new(ClusterOwnership::new(&cache));
                 let rooms = Rooms::new(&storage, settings, ownership).await;
-                Some(rooms.context("the chat rooms cannot be started")?)
+                Some(rooms.context("failed to start the room service")?)
             }
             None => None,
         };
@@ -108,7 +110,7 @@ impl Server {
         }
 
         let router = im::build_router(storage, hosts, features, parts.router);
-        router.refresh_sharing().await.context("the groups cannot be read")?;
+        router.refresh_sharing().await.context("failed to load groups")?;
         if let Some(properties) = &parts.properties {
             let router = Arc::clone(&router);
             properties.apply(move |values| router.configure(values.read()));
@@ -117,7 +119,7 @@ impl Server {
         blocklist
             .refresh(&router)
             .await
-            .context("the block list cannot be read")?;
+            .context("failed to load the blocklist")?;
 
         if let Some(rooms) = &rooms {
             serve_rooms(rooms, &router, parts.properties.as_ref());
@@ -131,7 +133,7 @@ impl Server {
         {
             properties.apply(move |_| components.register());
         }
-        // Features register their services now, so rooms and components win a conflict over a domain.
+        // Features register their services last, so rooms and components take precedence if a domain conflicts.
         router.announce_settings().await;
 
         let clients = parts.clients.map(|Clients { tls, settings }| {
@@ -149,28 +151,28 @@ impl Server {
         })
     }
 
-    /// Chat rooms.
+    /// Returns the room (MUC) service.
     ///
     /// # Panics
-    /// Without [`Parts::rooms`].
+    /// If [`Parts::rooms`] was `None`.
     #[must_use]
     pub fn rooms(&self) -> &Rooms {
         self.rooms.as_ref().expect("the server was assembled with rooms")
     }
 
-    /// Client streams.
+    /// Returns the c2s server.
     ///
     /// # Panics
-    /// Without [`Parts::clients`].
+    /// If [`Parts::clients`] was `None`.
     #[must_use]
     pub fn clients(&self) -> &Arc<c2s::Server> {
         self.clients.as_ref().expect("the server was assembled with clients")
     }
 
-    /// Server-to-server streams.
+    /// Returns the s2s server.
     ///
     /// # Panics
-    /// Without [`Parts::federation`].
+    /// If [`Parts::federation`] was `None`.
     #[must_use]
     pub fn remote_servers(&self) -> &Arc<s2s::Server> {
         self.remote_servers
@@ -178,10 +180,10 @@ impl Server {
             .expect("the server was assembled with federation")
     }
 
-    /// External components.
+    /// Returns the external component server.
     ///
     /// # Panics
-    /// Without [`Parts::components`].
+    /// If [`Parts::components`] was `None`.
     #[must_use]
     pub fn components(&self) -> &Arc<component::Server> {
         self.components

@@ -1,4 +1,4 @@
-//! The status of this server for the console and the REST API.
+//! Reports this node's status to the admin console and the REST API.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -13,7 +13,7 @@ use transport::{Certificates, TlsSettings, tls_server_config};
 
 use crate::listeners::Addresses;
 
-/// TLS settings for HTTPS, with the same certificates as for XMPP clients.
+/// Builds the TLS configuration for HTTPS, using the same certificates as c2s.
 pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> anyhow::Result<Arc<ServerConfig>> {
     let settings = TlsSettings {
         alpn: vec![b"http/1.1".to_vec()],
@@ -22,7 +22,7 @@ pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> a
     Ok(tls_server_config(certificates, &settings, None)?)
 }
 
-/// Status of this server for the console.
+/// Implements `ServerLive` for the running node.
 pub(crate) struct LocalServer {
     pub(crate) node: String,
     pub(crate) started_at: Timestamp,
@@ -34,7 +34,7 @@ pub(crate) struct LocalServer {
 }
 
 impl LocalServer {
-    /// Creates the status; the start time is now.
+    /// Creates the status provider, recording the current time as the start time.
     pub(crate) fn new(
         node: &str,
         addresses: &Addresses,
@@ -114,12 +114,12 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.c2s_tls,
         ),
         each(
-            StaticText("other domains"),
+            StaticText("federation"),
             StaticText("XMPP with STARTTLS"),
             &addresses.s2s,
         ),
         each(
-            StaticText("other domains"),
+            StaticText("federation"),
             StaticText("XMPP with direct TLS"),
             &addresses.s2s_tls,
         ),
@@ -129,7 +129,7 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.components,
         ),
         each(
-            StaticText("file transfers between clients"),
+            StaticText("file transfer proxy"),
             StaticText("SOCKS5"),
             &addresses.proxy65,
         ),
@@ -137,13 +137,13 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
         each(StaticText("web clients"), StaticText("HTTPS"), &addresses.http_tls),
         each(
             StaticText("console and monitoring"),
-            StaticText("HTTP, for this machine"),
+            StaticText("HTTP, local only"),
             &addresses.admin,
         ),
         each(StaticText("console"), StaticText("HTTPS"), &addresses.admin_tls),
         each(
-            StaticText("certificate authorities"),
-            StaticText("HTTP, for challenges"),
+            StaticText("ACME challenges"),
+            StaticText("HTTP"),
             &addresses.acme,
         ),
     ]

@@ -1,5 +1,6 @@
-//! The control socket: the REST API for users of this machine, without a token. Commands use it to reach the server
-//! that runs on the same data directory.
+//! The control socket, which CLI commands use to reach the server running on the same data directory.
+//!
+//! It serves the REST API over a Unix socket and authenticates callers by their peer credentials instead of a token.
 
 use std::{convert::Infallible, fs, io, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::Duration};
 
@@ -14,20 +15,20 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Listener for commands.
+/// Accepts connections from CLI commands.
 pub(crate) struct ControlServer {
     listener: UnixListener,
 }
 
-/// Maximum number of commands served at the same time; others wait.
+/// Maximum number of concurrent connections. Further commands wait to be accepted.
 const CONNECTIONS_MAX: usize = 16;
 
-/// Timeout for the next request of a command. An import may need this long to prepare a batch.
+/// Idle timeout between requests. It is generous because an import can take this long to prepare a batch.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl ControlServer {
-    /// Listens at `path`. The caller holds the data directory's lock, so an existing socket is left from a stopped
-    /// server.
+    /// Binds the socket at `path`. The caller holds the data directory lock, so any existing socket is stale and is
+    /// removed.
     pub(crate) fn bind(path: &Path) -> io::Result<Self> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -38,7 +39,7 @@ impl ControlServer {
         Ok(Self { listener })
     }
 
-    /// Serves commands until `stop`, then finishes the requests in progress.
+    /// Serves commands until `stop` is cancelled, then waits for in-flight requests.
     pub(crate) async fn serve(self, api: LocalApi, stop: CancellationToken) {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let connections = TaskTracker::new();
@@ -47,7 +48,7 @@ impl ControlServer {
                 None => break,
                 Some(Ok((stream, _))) => stream,
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "could not accept a connection on the control socket");
+                    tracing::warn!(%error, "failed to accept a control connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 }
@@ -65,7 +66,7 @@ impl ControlServer {
     }
 }
 
-/// Answers the requests of one command, until it closes the connection or until `stop`.
+/// Serves one connection until the command closes it or `stop` is cancelled.
 pub(crate) async fn serve_connection(
     stream: UnixStream,
     api: LocalApi,
@@ -80,7 +81,7 @@ pub(crate) async fn serve_connection(
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), api));
     tokio::select! {
-        ended = connection.as_mut() => ended,
+        result = connection.as_mut() => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
@@ -88,17 +89,17 @@ pub(crate) async fn serve_connection(
     }
 }
 
-/// Identifies the peer. Only this server's own user and root are accepted.
+/// Authenticates the caller by UID. Only root and the user running the server are accepted.
 fn actor(stream: &UnixStream) -> Option<Actor> {
     let uid = Uid::from_raw(stream.peer_cred().ok()?.uid());
     if !uid.is_root() && uid != Uid::effective() {
-        tracing::warn!(%uid, "refused a control connection of another user");
+        tracing::warn!(%uid, "rejected a control connection from another user");
         return None;
     }
     Some(local(uid))
 }
 
-/// The audit actor for a user of this machine.
+/// Returns the audit log actor for a system user.
 pub(crate) fn local(uid: Uid) -> Actor {
     let name = User::from_uid(uid).ok().flatten().map(|user| user.name);
     Actor::Local {

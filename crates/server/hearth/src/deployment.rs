@@ -1,4 +1,4 @@
-//! Translates the configuration for the crates that inspect the deployment.
+//! Converts the configuration to the types that the `diagnostics` crate inspects.
 
 use std::{path::Path, sync::Arc};
 
@@ -6,7 +6,7 @@ use diagnostics::{Database, Deployment, Listeners};
 
 use crate::config::{Config, Configuration, Origin, mask_url};
 
-/// Everything that the checks need from the configuration.
+/// Collects the parts of the configuration that the health checks need.
 pub(crate) fn describe(configuration: &Configuration) -> Deployment {
     let config = &configuration.config;
     Deployment {

@@ -1,14 +1,14 @@
-//! Logs and records which other servers of the same database have failed, and which ones are back.
+//! Logs and records failures and recoveries of the other nodes that share the database.
 
 use std::time::Duration;
 
 use ops::cluster::{Clustering, FailedServer, History};
 use tokio_util::sync::CancellationToken;
 
-/// Interval between two looks at the list of servers.
+/// Interval between polls of the node list.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Logs and records failed servers until `stop`.
+/// Polls for failed nodes until `stop` is cancelled, logging changes and recording outages in `history`.
 pub(crate) async fn watch_failed_servers(clustering: Clustering, history: History, stop: CancellationToken) {
     let (mut earlier, mut known, mut recorded) = (Vec::new(), Vec::new(), Vec::new());
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
@@ -19,16 +19,17 @@ pub(crate) async fn watch_failed_servers(clustering: Clustering, history: Histor
         for server in missing(&known, &failed) {
             tracing::info!(
                 server = server.name,
-                "a failed server is back, or was removed from the list"
+                "failed node has recovered or was removed from the node list"
             );
         }
-        // After a stall of the database, all servers look silent until their next heartbeat.
+        // After a database stall, every node appears unresponsive until its next heartbeat. Only record failures that
+        // were also present two polls ago.
         let is_lasting = |server: &&FailedServer| earlier.iter().any(|it: &FailedServer| it.node == server.node);
         let lasting: Vec<FailedServer> = failed.iter().filter(is_lasting).cloned().collect();
         if lasting != recorded {
             match stop.run_until_cancelled(history.record_outages(&lasting)).await {
                 Some(Ok(())) => recorded = lasting,
-                Some(Err(error)) => tracing::debug!(%error, "could not record an outage; retrying in 2 s"),
+                Some(Err(error)) => tracing::debug!(%error, "failed to record an outage; retrying in 2 s"),
                 None => {}
             }
         }
@@ -36,7 +37,7 @@ pub(crate) async fn watch_failed_servers(clustering: Clustering, history: Histor
     }
 }
 
-/// The servers of one list that the other one does not have. A server that was started again has another node ID.
+/// Returns the entries of `servers` whose node ID is not in `others`. A node gets a new ID when it restarts.
 fn missing<'a>(servers: &'a [FailedServer], others: &'a [FailedServer]) -> impl Iterator<Item = &'a FailedServer> {
     let is_missing = move |server: &&FailedServer| others.iter().all(|other| other.node != server.node);
     servers.iter().filter(is_missing)
@@ -47,11 +48,11 @@ fn log_failure(server: &FailedServer) {
         Some(since) => tracing::warn!(
             server = server.name,
             since = %ops::time_text(since),
-            "a server does not report any more: its users are offline until they log in at another one"
+            "node stopped sending heartbeats; its users are offline until they reconnect to another node"
         ),
         None => tracing::warn!(
             server = server.name,
-            "a server is cut off from the cluster, and serves no clients"
+            "node is partitioned from the cluster and is not serving clients"
         ),
     }
 }

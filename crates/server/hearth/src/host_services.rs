@@ -1,13 +1,13 @@
-//! Services that each host has at a domain of its own, such as `upload.` and the domain of the host.
+//! Registers a service under a subdomain of every virtual host, such as `upload.example.org`.
 
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use router::{Registration, Router, Service};
 
-/// One service for all hosts.
+/// A service and its router registrations, one per host.
 pub(crate) struct HostServices {
-    /// Subdomain of the service, below the domain of each host.
+    /// Subdomain prefix, including the trailing dot.
     prefix: &'static str,
     service: Arc<dyn Service>,
     router: Arc<Router>,
@@ -24,7 +24,7 @@ impl HostServices {
         }
     }
 
-    /// Serves exactly these hosts.
+    /// Registers the service for `hosts` and unregisters it for all others.
     pub(crate) fn serve(&self, hosts: &[String]) {
         let mut served = self.served.lock();
         served.retain(|host, _| hosts.contains(host));
@@ -37,7 +37,7 @@ impl HostServices {
                 Ok(registration) => {
                     served.insert(host.clone(), registration);
                 }
-                Err(error) => tracing::warn!(domain, "a service is not available: {error}"),
+                Err(error) => tracing::warn!(domain, "failed to register a service: {error}"),
             }
         }
     }

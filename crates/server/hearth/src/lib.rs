@@ -1,22 +1,13 @@
-//! The `hearth` program: command line, configuration, and administration around the server of the crate `assembly`.
+//! The `hearth` binary, which adds a CLI, configuration and administration to the server built by `assembly`.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | start of the server, step by step | `server/` |
-//! | ready, reload, stop | `lifecycle` |
-//! | readiness for `/readyz` | `maintenance` |
-//! | load of this server, and whether it is slow | `node_metrics`, `waits` |
-//! | values for `/metrics` | `server/metrics_page` |
-//! | limits of all crates | `limit_list` |
-//! | the list of system properties, and their changes | `properties` |
-//! | administrative requests between nodes | `cluster/` |
-//! | uploaded files and invitations | `links` |
-//! | the file for providers.xmpp.net | `provider_file` |
-//! | chat rooms, for administrators | `rooms` |
-//! | services for the console | `console`; for the first set-up: `install` |
-//! | commands that need the configuration; the crate `cli` has the others | `commands/` |
-//! | control socket, which connects commands to a running server | `control` |
-//! | configuration file, environment and flags | `config/` |
+//! - `server` starts the node, and `lifecycle` announces readiness, reloads and shuts down.
+//! - `config` merges the configuration file, environment and flags. `properties` applies runtime property changes.
+//! - `commands` has the commands that need the configuration; the rest are in the `cli` crate. They reach a running
+//!   node through the `control` socket.
+//! - `cluster` carries administrative RPCs between nodes.
+//! - `console` provides services to the admin console, and `install` to the setup wizard.
+//! - `maintenance` tracks readiness for `/readyz`. `node_metrics` and `latency` measure load and detect a slow node.
+//! - `links` wires up file uploads and invitations.
 
 mod cluster;
 mod commands;
@@ -58,10 +49,10 @@ use config::{Configuration, DataDir, Sources};
 use server::Server;
 use signals::Signals;
 
-/// Timeout for the runtime's threads after the server has stopped.
+/// Timeout for runtime threads to exit after the server has stopped.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Initialises the process, and executes the command in its arguments.
+/// Initializes the process and runs the command given on the command line.
 #[must_use]
 pub fn execute() -> ExitCode {
     process::disable_huge_pages();
@@ -74,19 +65,21 @@ pub fn execute() -> ExitCode {
     result.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
 }
 
-/// `hearth run`
+/// Implements `hearth run`.
 fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let configuration = invocation.configuration()?;
     DataDir::new(&configuration.config.data_dir)
         .become_owner()
         .map_err(anyhow::Error::from)?;
+
     let log = &configuration.config.log;
-    let logs = Arc::new(Logs::start(&log.format, &log.level).context("logging cannot be started")?);
-    let metrics = Exporter::install().context("metrics cannot be started")?;
+    let logs = Arc::new(Logs::start(&log.format, &log.level).context("failed to initialize logging")?);
+    let metrics = Exporter::install().context("failed to initialize metrics")?;
     limit_list::all().for_each(base::limits::Limit::register);
     process::count_panics();
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("the runtime cannot be started")?;
+    let runtime = runtime.context("failed to start the async runtime")?;
     let outcome = runtime.block_on(serve(
         configuration,
         invocation.sources.clone(),
@@ -94,8 +87,8 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
         Arc::clone(&logs),
         metrics,
     ));
-    // Threads that still run while the libraries' exit handlers are called could crash. A thread that hangs must not
-    // keep the process alive.
+    // Threads that are still running when library exit handlers run could crash, so wait for them. The timeout stops a
+    // hung thread from keeping the process alive.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
     logs.flush();
     match outcome.map_err(commands::failure)? {
@@ -104,10 +97,10 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     }
 }
 
-/// Reason why the server has stopped.
+/// The reason the server exited.
 enum ServerExit {
     Stopped,
-    /// An administrator, or the set-up, has requested a restart. Carries the set-up token, which stays valid.
+    /// An administrator or the setup wizard requested a restart. Carries the setup token, which remains valid.
     Restart(String),
 }
 

@@ -1,4 +1,4 @@
-//! States of a server after its start: waiting for its cluster, ready, reloading, stopping.
+//! The lifecycle of a node after startup: joining the cluster, announcing readiness, reloading and shutting down.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::{
     systemd,
 };
 
-/// Delay of a requested restart, so that the browser can still load the page that announces it.
+/// Delay before a requested restart, so that the browser can finish loading the page that announces it.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 impl Server {
-    /// Waits until this server may serve clients: a server in a cluster has to join it first. Returns `false` if it was
-    /// told to stop before.
+    /// Waits until this node may serve clients, which in a cluster requires joining first. Returns `false` if a stop
+    /// signal arrives in the meantime.
     pub(crate) async fn wait_until_active(&self, signals: &mut Signals) -> bool {
         let fence = self.node.cluster.fence();
         if !fence.is_open() {
@@ -30,7 +30,7 @@ impl Server {
         }
     }
 
-    /// Announces that clients can connect: in the log, the ready file, the terminal and to systemd.
+    /// Announces readiness in the log, the ready file and the terminal, and notifies systemd.
     pub(crate) async fn announce_ready(&self, options: &RunOptions) -> anyhow::Result<()> {
         let (addresses, configuration) = (&self.addresses, &self.reload.running);
         let has_accounts = self.has_accounts().await?;
@@ -54,19 +54,18 @@ impl Server {
         Ok(())
     }
 
-    /// Reloads on SIGHUP and when a file has changed. Returns when the server should stop or, on SIGUSR2, restart.
+    /// Reloads on SIGHUP or when a watched file changes. Returns when the node should stop or restart (SIGUSR2).
     pub(crate) async fn run_until_stopped(&mut self, signals: &mut Signals) {
         let mut known_states = self.reload.file_states();
         loop {
             let command = tokio::select! {
                 command = timeout(reload::POLL_INTERVAL, signals.next()) => command,
                 () = self.restart.requested() => {
-                    // Gives the browser time to load the page.
                     sleep(RESTART_DELAY).await;
                     return;
                 }
             };
-            // Taken before the reload, so that a change during the reload causes another one.
+            // Snapshot the files before reloading, so that a change during the reload triggers another one.
             let file_states = self.reload.file_states();
             match command {
                 Ok(Command::Stop) => return,
@@ -76,7 +75,7 @@ impl Server {
                 }
                 Ok(Command::Reload) => {}
                 Err(_) if file_states == known_states => continue,
-                Err(_) => tracing::info!("a file has changed"),
+                Err(_) => tracing::info!("a watched file changed"),
             }
             known_states = file_states;
             systemd::reloading();
@@ -85,19 +84,20 @@ impl Server {
         }
     }
 
-    /// Stops the server: refuses new streams, closes the open ones, leaves the cluster, and writes everything to disk.
-    /// A second signal skips waiting for the streams, but not for the disk.
+    /// Shuts down gracefully: rejects new streams, closes open ones, leaves the cluster and flushes to disk.
+    ///
+    /// A second signal skips the wait for streams to close, but never the flush.
     pub(crate) async fn stop(self, signals: &mut Signals) -> anyhow::Result<()> {
         tracing::info!("stopping");
-        // For systemd a restart is a reload: the process goes on.
+        // A restart keeps the same PID, so report it to systemd as a reload.
         match self.restart.token() {
             Some(_) => systemd::reloading(),
             None => systemd::stopping(),
         }
-        self.readiness.set_not_ready("server", "it is stopping");
+        self.readiness.set_not_ready("server", "shutting down");
         let second_signal = async {
             signals.stop().await;
-            tracing::warn!("second stop signal: closing the remaining streams at once");
+            tracing::warn!("received a second stop signal; closing the remaining streams immediately");
         };
         self.node.stop(second_signal).await?;
         tracing::info!("stopped");

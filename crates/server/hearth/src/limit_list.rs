@@ -1,8 +1,8 @@
-//! The limits of all crates. A test makes the table of the manual from them.
+//! Collects the limits that each crate declares. A snapshot test generates the manual's reference table from them.
 
 use base::limits::Limit;
 
-/// All limits, in the order of the manual.
+/// Returns all limits in the order in which the manual lists them.
 pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
     let crates = [
         transport::LIMITS,
@@ -43,18 +43,19 @@ mod tests {
     const INTRODUCTION: &str = "\
 # Limits
 
-These limits divide what people share: memory, connections, time and storage. [Run a public server](../public-server.md)
-explains them. The sizes are the defaults. Where a property is named, you can change the size. Plain bounds on single
-things, such as the size of a stanza, are among the [properties](properties.md).
+These rate limits and quotas protect shared resources: memory, connections, processing time and storage. For
+background, see [Run a public server](../public-server.md). The table shows the defaults, with a link to the property
+if a limit is configurable. Simple per-item bounds, such as the maximum stanza size, are listed under
+[properties](properties.md).
 
-The name of a limit is in the log, in the console, and in the [metrics](metrics.md) `hearth_limit_used` and
-`hearth_limit_refusals_total`. In a cluster, each server counts for itself, except for what is stored in the database.
+Each limit's name appears in the log, in the admin console, and in the [metrics](metrics.md) `hearth_limit_used` and
+`hearth_limit_refusals_total`. In a cluster, limits apply per node, except for those on data stored in the database.
 ";
 
     #[test]
     fn snapshot_of_the_limits() {
         let mut page = format!("{}\n\n{INTRODUCTION}\n", snapshot::HEADER);
-        page += "| limit | size | at the limit |\n|---|---|---|\n";
+        page += "| Limit | Default | When exceeded |\n|---|---|---|\n";
         for limit in all() {
             let bounds = limit.bounds.iter();
             let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", size(*bound, limit.unit)));
@@ -104,7 +105,7 @@ The name of a limit is in the log, in the console, and in the [metrics](metrics.
 
     fn default_part(property: &str, parts: usize, unit: Unit) -> String {
         let default = catalogue().find(property).and_then(|found| found.default.as_int());
-        let default = default.unwrap_or_else(|| panic!("{property} is no property with a number"));
+        let default = default.unwrap_or_else(|| panic!("{property} is not an integer property"));
         match usize::try_from(default).unwrap() {
             0 => "none".to_owned(),
             default => amount(default.div_ceil(parts), unit),
@@ -121,8 +122,8 @@ The name of a limit is in the log, in the console, and in the [metrics](metrics.
         };
         let [steady, burst] = [rate.amount, rate.burst].map(|size| amount(size as usize, unit));
         match rate.amount == rate.burst {
-            true => format!("{steady} each {period}"),
-            false => format!("{steady} each {period}, {burst} at once"),
+            true => format!("{steady} per {period}"),
+            false => format!("{steady} per {period}, burst of {burst}"),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Links that users get from this server: to uploaded files and the chat page, and of invitations; and the mail that
-//! brings them. Commands without a server use them, too.
+//! Wires up the services that give URLs to users: file uploads, the web client, invitations, and the mailer that sends
+//! them. Commands also use these services while the server is stopped.
 
 use std::{
     env,
@@ -19,7 +19,7 @@ use certificates::CertificateManager;
 
 use crate::config::Config;
 
-/// The parts that make or send these links.
+/// The services that generate or send public URLs.
 #[derive(Clone)]
 pub(crate) struct Links {
     pub(crate) files: Files,
@@ -28,22 +28,22 @@ pub(crate) struct Links {
     pub(crate) mailer: Mailer,
 }
 
-/// Addresses of the listeners for web clients.
+/// Socket addresses of the public HTTP listeners.
 pub(crate) struct WebAddresses<'a> {
-    /// Without TLS.
+    /// Plain HTTP listeners.
     pub(crate) plain: &'a [SocketAddr],
-    /// With TLS.
+    /// HTTPS listeners.
     pub(crate) encrypted: &'a [SocketAddr],
 }
 
-/// Key that signs addresses for uploads. It is derived from the key for secrets, which all servers of a cluster have.
+/// Signing key for upload URLs. It is derived from the encryption key, so it is the same on every node.
 struct UploadKey(Sealing);
 
-/// Purpose of the derived key. Another text makes all addresses for uploads invalid.
+/// Key derivation label. Changing it invalidates all upload URLs.
 const PURPOSE: &str = "uploads";
 
 impl Links {
-    /// Creates them.
+    /// Creates the services and subscribes them to property changes.
     pub(crate) fn new(
         config: &Config,
         addresses: &WebAddresses<'_>,
@@ -73,7 +73,7 @@ impl Links {
                 signing_key: Arc::new(UploadKey(sealing.clone())),
                 public_url: Arc::clone(&public_url),
                 directory: config.data_dir.join("files"),
-                tls: Arc::new(move || certificates.client_tls().map_err(|why| why.to_string())),
+                tls: Arc::new(move || certificates.client_tls().map_err(|error| error.to_string())),
             }),
             public_url,
             mailer,
@@ -82,7 +82,7 @@ impl Links {
 }
 
 impl WebAddresses<'_> {
-    /// Beginning of all links, with default settings.
+    /// Derives the default base URL from the listeners.
     fn public_url(&self) -> PublicUrl {
         let local = self.plain.iter().find(|address| address.ip().is_loopback());
         let encrypted = self.encrypted;
@@ -92,8 +92,10 @@ impl WebAddresses<'_> {
     }
 }
 
-/// Directories that may have the files of the chat page: the configured one, or one in the data directory, or the one of
-/// this installation. `cargo xtask web-client` and packages use the last one.
+/// Returns the search path for the web client's files.
+///
+/// Unless a directory is configured, this is the data directory followed by the installation directory, which is where
+/// packages and `cargo xtask web-client` put the files.
 fn chat_page_directories(config: &Config) -> Vec<PathBuf> {
     const NAME: &str = "web-client";
     if let Some(configured) = &config.http.chat_page_directory {
@@ -102,7 +104,7 @@ fn chat_page_directories(config: &Config) -> Vec<PathBuf> {
     vec![config.data_dir.join(NAME), installed_files().join(NAME)]
 }
 
-/// Directory of the files that come with the program: `/usr/share/hearth` for `/usr/bin/hearth`, and
+/// Returns the directory of files shipped with the binary: `/usr/share/hearth` for `/usr/bin/hearth`, or
 /// `target/share/hearth` for `target/debug/hearth`.
 pub(crate) fn installed_files() -> PathBuf {
     let program = env::current_exe().unwrap_or_default();
@@ -116,7 +118,7 @@ impl SigningKey for UploadKey {
             match self.0.find_or_create().await {
                 Ok(key) => Some(key.derive(PURPOSE)),
                 Err(error) => {
-                    tracing::warn!(target: "files", %error, "nobody can upload files: the key for secrets is missing");
+                    tracing::warn!(target: "files", %error, "file uploads are unavailable: the encryption key is missing");
                     None
                 }
             }

@@ -1,4 +1,4 @@
-//! All listeners of the server. Every address is bound before anything is served.
+//! Binds all of a node's listeners up front, before any of them starts serving.
 
 use std::{
     net::{Ipv6Addr, SocketAddr, UdpSocket},
@@ -29,7 +29,7 @@ pub(crate) struct Listeners {
     pub(crate) addresses: Addresses,
 }
 
-/// Addresses of all listeners; also the content of the ready file.
+/// The bound socket addresses of all listeners. Serialized as the ready file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Addresses {
     pub(crate) c2s: Vec<SocketAddr>,
@@ -47,7 +47,7 @@ pub(crate) struct Addresses {
 }
 
 impl Listeners {
-    /// Binds all addresses, with default settings.
+    /// Binds every configured socket address, with default listener settings.
     pub(crate) fn bind(config: &Config, limiter: &Arc<ConnectionLimiter>) -> anyhow::Result<Self> {
         let mut binder = Binder {
             limiter,
@@ -66,6 +66,7 @@ impl Listeners {
         let admin_tls = binder.unlimited("admin.tls_listen", &config.admin.tls_listen);
         let acme = binder.unlimited("acme.listen", &config.acme.listen);
         anyhow::ensure!(binder.errors.is_empty(), "{}", binder.errors.join("\n"));
+
         let of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
         let addresses = Addresses {
             c2s: of(&c2s),
@@ -97,7 +98,7 @@ impl Listeners {
         })
     }
 
-    /// Applies the settings for XMPP and web connections, which are in the database.
+    /// Applies the listener properties to the XMPP and web listeners, once they have been read from the database.
     pub(crate) fn configure(&mut self, settings: &ListenerSettings) -> std::io::Result<()> {
         let xmpp = [&mut self.c2s, &mut self.c2s_tls, &mut self.s2s, &mut self.s2s_tls];
         let others = [
@@ -111,7 +112,7 @@ impl Listeners {
     }
 }
 
-/// Binds the addresses of one setting after another. Collects all errors, so that one start names every port in use.
+/// Collects bind errors instead of failing early, so that one startup attempt reports every port conflict.
 struct Binder<'a> {
     limiter: &'a Arc<ConnectionLimiter>,
     has_ipv6: bool,
@@ -119,7 +120,7 @@ struct Binder<'a> {
 }
 
 impl Binder<'_> {
-    /// Binds addresses whose connections count for the limits.
+    /// Binds listeners that are subject to the connection limits.
     fn limited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<Listener> {
         let limiter = self.limiter;
         self.bind(key, addresses, |address| {
@@ -148,8 +149,8 @@ impl Binder<'_> {
     }
 }
 
-/// Leaves out `[::]` on a kernel without IPv6, if an IPv4 address remains. So one list means "all addresses" on every
-/// machine, which the container image needs.
+/// Skips `[::]` on kernels without IPv6, provided that the list also has an IPv4 address. This lets the container image
+/// use one "all interfaces" list on every machine.
 fn usable(addresses: &[SocketAddr], has_ipv6: bool) -> impl Iterator<Item = SocketAddr> {
     let keeps_all = has_ipv6 || !addresses.iter().any(SocketAddr::is_ipv4);
     let is_kept = move |address: &SocketAddr| keeps_all || address.ip() != Ipv6Addr::UNSPECIFIED;
@@ -181,13 +182,13 @@ impl Addresses {
         .collect()
     }
 
-    /// Writes the ready file atomically, so that readers never see a part of it.
+    /// Writes the ready file atomically, so that readers never see partial contents.
     pub(crate) fn write(&self, path: &Path) -> anyhow::Result<()> {
         let temporary = path.with_extension(format!("{}.tmp", self.pid));
         let text = serde_json::to_string(self)?;
         std::fs::write(&temporary, text + "\n")
             .and_then(|()| std::fs::rename(&temporary, path))
-            .with_context(|| format!("the ready file {} cannot be written", path.display()))
+            .with_context(|| format!("failed to write the ready file {}", path.display()))
     }
 }
 

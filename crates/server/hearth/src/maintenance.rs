@@ -9,21 +9,21 @@ use storage::Storage;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Checks the database regularly for `/readyz`, and maintains the metrics.
+/// Periodically probes the database for `/readyz` and runs the metrics exporter's upkeep.
 pub(crate) async fn check_database(
     storage: Storage,
     metrics: Exporter,
     readiness: Arc<Readiness>,
     stop: CancellationToken,
 ) {
-    /// Fast enough for a load balancer, without much load on the database.
+    /// Short enough for load balancer health checks, without putting much load on the database.
     const PERIOD: Duration = Duration::from_secs(2);
     let mut ticks = tokio::time::interval(PERIOD);
     let mut was_away = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let problem = match timeout(PERIOD, storage.check()).await {
             Ok(result) => result.err().map(|error| error.to_string()),
-            Err(_) => Some("it does not answer".to_owned()),
+            Err(_) => Some("not responding".to_owned()),
         };
         let can_read = problem.is_none();
         let problem = storage
@@ -31,14 +31,16 @@ pub(crate) async fn check_database(
             .write_error()
             .map(|error| error.to_string())
             .or(problem);
+
         match (std::mem::replace(&mut was_away, problem.is_some()), &problem) {
-            (false, Some(reason)) => tracing::warn!(reason, "the database is away"),
-            (true, None) => tracing::info!("the database is back"),
+            (false, Some(reason)) => tracing::warn!(reason, "the database is unavailable"),
+            (true, None) => tracing::info!("the database is available again"),
             _ => {}
         }
         match problem {
             None => readiness.set_ready("database"),
-            // Otherwise a load balancer would drop all servers, and nobody could log in.
+            // Stay in rotation while logins can still work. Otherwise a load balancer would drop every node and lock
+            // all users out.
             Some(reason) if can_read || storage.accounts().is_memory_the_best_source().await => {
                 readiness.set_degraded("database", reason);
             }
@@ -48,7 +50,7 @@ pub(crate) async fn check_database(
     }
 }
 
-/// Updates `/readyz` with this server's state in the cluster.
+/// Keeps `/readyz` in sync with this node's cluster membership.
 pub(crate) async fn watch_cluster(
     mut cluster_status: watch::Receiver<::cluster::ClusterStatus>,
     readiness: Arc<Readiness>,
@@ -64,12 +66,12 @@ pub(crate) async fn watch_cluster(
     }
 }
 
-/// Sets the cluster's part of `/readyz`.
+/// Updates the `cluster` component of `/readyz`.
 pub(crate) fn report_membership(readiness: &Readiness, status: MemberStatus) {
     match status {
         MemberStatus::Alone | MemberStatus::Member => readiness.set_ready("cluster"),
-        MemberStatus::Joining => readiness.set_not_ready("cluster", "this server has not joined it yet"),
-        MemberStatus::Fenced => readiness.set_not_ready("cluster", "this server is cut off from it"),
-        MemberStatus::Leaving => readiness.set_not_ready("cluster", "this server leaves it"),
+        MemberStatus::Joining => readiness.set_not_ready("cluster", "this node has not joined yet"),
+        MemberStatus::Fenced => readiness.set_not_ready("cluster", "this node is fenced"),
+        MemberStatus::Leaving => readiness.set_not_ready("cluster", "this node is leaving"),
     }
 }

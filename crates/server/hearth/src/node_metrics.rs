@@ -1,5 +1,5 @@
-//! Resource usage and traffic of this server, sampled every 2 s. One record per minute is stored in the database for
-//! 30 days.
+//! Samples this node's resource usage and traffic every 2 s. One record per minute is stored in the database and
+//! retained for 30 days.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -27,14 +27,14 @@ use crate::{
     waits::{WaitTotals, Waits},
 };
 
-/// Interval of samples.
+/// Interval between in-memory samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval of records in the database.
+/// Interval between records written to the database.
 const RECORD_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of records kept while the database is unavailable: one day.
+/// Maximum number of records buffered during a database outage (one day's worth).
 const UNSAVED_MAX: usize = 24 * 60;
 
-/// Collects metrics of this server.
+/// Collects this node's metrics and keeps the recent samples in memory.
 pub(crate) struct NodeMetrics {
     router: Weak<Router>,
     host: Arc<ClusterHost>,
@@ -51,14 +51,14 @@ struct Samples {
     links: HashMap<NodeId, Rate>,
 }
 
-/// Total bytes of a link, in and out, and the rate since the previous sample.
+/// A link's cumulative `(in, out)` byte counts and its throughput since the previous sample.
 #[derive(Clone, Copy)]
 struct Rate {
     bytes: (u64, u64),
     per_sec: Option<u64>,
 }
 
-/// Counters that only grow, with the time of the reading.
+/// A timestamped snapshot of monotonic counters.
 #[derive(Clone, Copy)]
 struct Counters {
     at: Instant,
@@ -68,7 +68,7 @@ struct Counters {
 }
 
 impl NodeMetrics {
-    /// Creates the collector; the start time is now.
+    /// Creates the collector, recording the current time as the start time.
     pub(crate) fn new(
         router: &Arc<Router>,
         host: &Arc<ClusterHost>,
@@ -86,7 +86,7 @@ impl NodeMetrics {
         })
     }
 
-    /// Samples and stores metrics until `stop`.
+    /// Samples and stores metrics until `stop` is cancelled.
     pub(crate) async fn run(self: Arc<Self>, history: History, stop: CancellationToken) {
         let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + SAMPLE_INTERVAL, SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -100,6 +100,7 @@ impl NodeMetrics {
             if now.at.duration_since(last_record.at) < RECORD_INTERVAL {
                 continue;
             }
+
             unsaved.push_back(self.node_metrics(&last_record, &now));
             last_record = now;
             if unsaved.len() > UNSAVED_MAX {
@@ -109,21 +110,21 @@ impl NodeMetrics {
         }
     }
 
-    /// Report on this server for the console and other nodes.
+    /// Builds this node's report for the admin console and for peers, optionally with the recent samples.
     pub(crate) fn report(&self, is_recent: bool) -> NodeReport {
         let membership = self.host.membership();
-        let figures = membership.map(|membership| membership.stats());
+        let stats = membership.map(|membership| membership.stats());
         let samples = self.samples.lock();
         let now = samples.recent.back().copied();
-        let links = figures.iter().flat_map(|figures| &figures.links);
+        let links = stats.iter().flat_map(|stats| &stats.links);
         NodeReport {
             started_at: self.started_at,
             now: now.unwrap_or_else(|| self.node_metrics(&self.at_start, &self.counters())),
             max_descriptors: process::file_limit().0,
             cores: std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1)),
-            term: figures.as_ref().map(|figures| figures.term),
-            log_index: figures.as_ref().and_then(|figures| figures.log_index),
-            applied_index: figures.as_ref().and_then(|figures| figures.applied_index),
+            term: stats.as_ref().map(|stats| stats.term),
+            log_index: stats.as_ref().and_then(|stats| stats.log_index),
+            applied_index: stats.as_ref().and_then(|stats| stats.applied_index),
             links: links.map(|link| samples.link(link)).collect(),
             recent: if is_recent {
                 samples.recent.iter().copied().collect()
@@ -196,12 +197,9 @@ impl Rate {
         let bytes = (link.bytes_in, link.bytes_out);
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let per_sec = before.and_then(|before| {
-            let (more_in, more_out) = (
-                bytes.0.saturating_sub(before.bytes.0),
-                bytes.1.saturating_sub(before.bytes.1),
-            );
-            let more = more_in.saturating_add(more_out).saturating_mul(1000);
-            more.checked_div(millis)
+            let delta_in = bytes.0.saturating_sub(before.bytes.0);
+            let delta_out = bytes.1.saturating_sub(before.bytes.1);
+            delta_in.saturating_add(delta_out).saturating_mul(1000).checked_div(millis)
         });
         Self { bytes, per_sec }
     }
@@ -223,18 +221,18 @@ impl Samples {
     }
 }
 
-/// Stores the unsaved records, oldest first, until one fails.
+/// Writes the buffered records oldest first, stopping at the first error.
 async fn save(history: &History, unsaved: &mut VecDeque<ops::cluster::NodeMetrics>) {
     while let Some(node_metrics) = unsaved.front() {
         if let Err(error) = history.add(node_metrics).await {
-            tracing::debug!(%error, "could not store node metrics; retrying in 1 min");
+            tracing::debug!(%error, "failed to store node metrics; retrying in 1 min");
             return;
         }
         unsaved.pop_front();
     }
 }
 
-/// CPU time used by this process.
+/// Returns this process's total user and system CPU time.
 pub(crate) fn cpu_micros() -> u64 {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
         return 0;
@@ -243,7 +241,7 @@ pub(crate) fn cpu_micros() -> u64 {
     u64::try_from(micros).unwrap_or(0)
 }
 
-/// Resident memory in bytes, and number of threads; 0 without `/proc`.
+/// Returns the resident set size in bytes and the thread count, or zeros if `/proc` is unavailable.
 fn memory_and_threads() -> (u64, u64) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let field = |name: &str| {
@@ -254,13 +252,13 @@ fn memory_and_threads() -> (u64, u64) {
     (field("VmRSS:") * 1024, field("Threads:"))
 }
 
-/// Number of open files and sockets. Since Linux 6.2 the size of the directory is their number; before, the entries
-/// must be counted.
+/// Counts open file descriptors. Linux 6.2 and later report the count as the directory's size; older kernels require
+/// listing the directory.
 fn descriptors() -> u64 {
     const FD_DIRECTORY: &str = "/proc/self/fd";
     match fs::metadata(FD_DIRECTORY).map(|directory| directory.size()) {
         Ok(count @ 1..) => count,
-        // One entry is the open directory itself.
+        // Exclude the descriptor used to read the directory.
         _ => fs::read_dir(FD_DIRECTORY).map_or(0, |entries| (entries.count() as u64).saturating_sub(1)),
     }
 }

@@ -1,6 +1,6 @@
-//! The list of all system properties, and the task that reads them again when they change.
+//! The property catalog, and the task that reloads properties when they change.
 //!
-//! Each crate declares its properties at the fields of its settings: see `base::settings::Properties`.
+//! Each crate declares its properties on the fields of its settings struct; see `base::settings::Properties`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,10 +16,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::wiring;
 
-/// Delay before the next attempt after an error.
+/// Delay before retrying after a database error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// All properties. Forms show them in this order.
+/// Returns all property definitions, in the order in which forms display them.
 pub(crate) fn catalogue() -> Catalogue {
     Catalogue::default()
         .with::<c2s::Settings>()
@@ -52,15 +52,15 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<backup::BackupSettings>()
 }
 
-/// Watches properties and hosts for changes, on whatever node they are made.
+/// Watches for property and host changes made on any node.
 pub(crate) struct PropertyWatch {
     pub(crate) changes: Changes,
     pub(crate) properties: Properties,
-    /// Gets the new values.
+    /// Publishes new values to subscribers.
     pub(crate) settings: Current,
-    /// Version of the properties that `settings` has.
+    /// The property version that `settings` currently reflects.
     pub(crate) version: i64,
-    /// Notified when pins have changed, which the database does not know.
+    /// Signals changes to pinned properties, which do not bump the version in the database.
     pub(crate) pins_changed: Arc<Notify>,
     /// Domains of the enabled hosts.
     pub(crate) domains: Live<Vec<String>>,
@@ -69,7 +69,7 @@ pub(crate) struct PropertyWatch {
 }
 
 impl PropertyWatch {
-    /// Applies every change, until `stop`.
+    /// Applies changes until `stop` is cancelled.
     pub(crate) async fn run(mut self, tasks: TaskTracker, stop: CancellationToken) {
         let (mut newest, mut have_pins_changed) = (self.version, false);
         loop {
@@ -82,20 +82,23 @@ impl PropertyWatch {
             if newest == self.version && !have_pins_changed {
                 continue;
             }
-            // On an error, retry a little later; `/readyz` reports the database.
+
+            // Errors are retried silently, since `/readyz` already reports database problems.
             let router = Arc::clone(&self.router);
             let (Ok(values), Ok(hosts)) = (self.properties.values().await, router.storage().hosts().list().await)
             else {
                 continue;
             };
-            // The values read may be newer than this version. The next notification then reads them again.
+            // The values may be newer than this version, in which case the next notification simply rereads them.
             (self.version, have_pins_changed) = (newest, false);
-            // A new host gets its certificate with the next check of the certificate files.
+
+            // A new host gets its certificate the next time the certificate files are polled.
             self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));
-            // Before the router accepts logins at a host that was deleted and added again.
+            // Update the authenticator first, before the router accepts logins for a host that was deleted and
+            // recreated.
             self.authenticator.replace_hosts(&hosts);
             router.replace_hosts(hosts);
-            // After the hosts: services register their domains when they get their settings.
+            // Update settings last, because services react by registering their domains for the current hosts.
             self.settings.replace(values);
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
                 router.announce_settings().await;
@@ -119,9 +122,9 @@ mod tests {
             assert!(names.insert(name), "{name} is declared twice");
             assert!(
                 labels.insert(property.label.0),
-                "{name} has the label of another property"
+                "{name} has a duplicate label"
             );
-            // The text form, which the database and the command line use.
+            // The default must round-trip through the string form used by the database and the CLI.
             assert_eq!(
                 property.kind.parse(&default.to_string()).as_ref(),
                 Ok(default),

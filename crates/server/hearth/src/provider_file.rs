@@ -1,6 +1,6 @@
-//! The provider file of a host, which providers.xmpp.net reads: version 2 of its format.
+//! Generates each host's provider file (format version 2) for providers.xmpp.net.
 //!
-//! The limits for files and archives are the real ones. The rest is known only to the operator.
+//! Upload and archive limits are derived from the live settings. The administrator supplies all other fields.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use router::Router;
 use serde_json::{Map, Value};
 use uploads::Files;
 
-/// The format counts in decimal megabytes.
+/// The format uses decimal megabytes.
 const MEGABYTE: u64 = 1_000_000;
-/// Value for less than one megabyte, or less than one day.
+/// Sentinel for less than one megabyte or less than one day.
 const NOTHING: i64 = -1;
 
-/// Makes the files from the current settings.
+/// Generates provider files from the current settings.
 pub(crate) struct HostProviderFiles {
     pub(crate) router: Arc<Router>,
     pub(crate) features: LiveSettings,
@@ -38,13 +38,13 @@ impl ProviderFiles for HostProviderFiles {
     }
 }
 
-/// `archive_days` is `None` without an archive, and 0 without a limit.
+/// Builds the JSON document. `archive_days` is `None` if archiving is disabled, and 0 for unlimited retention.
 fn document(details: &str, files: &uploads::Settings, archive_days: Option<u32>) -> Value {
     let mut document = unknown_details();
     for (key, value) in serde_json::from_str::<Map<String, Value>>(details).unwrap_or_default() {
         document[key] = value;
     }
-    // An account has no quota of its own: it can have what it uploads until its first files are deleted.
+    // There is no total quota per account. The effective maximum is the daily quota times the retention period.
     let bytes = files
         .day_bytes
         .saturating_mul(files.keep_days.into())

@@ -1,5 +1,7 @@
-//! Reload on SIGHUP or when a file changes: certificates, trusted authorities, log level and pins. Open connections
-//! continue. Other changed settings need a restart, and the log says so.
+//! Configuration reload, triggered by SIGHUP or a change to a watched file.
+//!
+//! A reload updates certificates, trusted CAs, the log level and pinned properties without dropping connections. Any
+//! other change requires a restart and logs a warning.
 
 use std::{
     os::unix::fs::MetadataExt,
@@ -21,32 +23,34 @@ use crate::{
     properties,
 };
 
-/// Interval of the check for changed files.
+/// Interval between polls of the watched files.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Sources of a reload, and the parts that it updates.
+/// Rereads the configuration and applies it to the subsystems that support live updates.
 pub(crate) struct Reload {
     pub(crate) sources: Sources,
+    /// The most recently loaded configuration.
     pub(crate) running: Configuration,
-    /// Domains of all enabled hosts; they change when a host is added.
+    /// Domains of all enabled hosts, updated at runtime when hosts change.
     pub(crate) domains: Arc<ArcSwap<Vec<String>>>,
     pub(crate) certificates: Arc<Certificates>,
-    /// Locations of the certificates.
+    /// The files and directories that certificates are loaded from.
     pub(crate) origins: Arc<ArcSwap<Origins>>,
+    /// TLS configuration for c2s connections.
     pub(crate) tls: TlsServer,
-    /// TLS with other servers.
+    /// TLS configuration for s2s connections.
     pub(crate) remote_tls: s2s::Tls,
     pub(crate) logs: Arc<Logs>,
     pub(crate) pins: Arc<ArcSwap<Pins>>,
-    /// Notified when pins have changed.
+    /// Wakes the property watcher after the pinned properties have been replaced.
     pub(crate) pins_changed: Arc<Notify>,
 }
 
-/// Path, modification time, size and inode of a file. They differ after the file was written or replaced.
+/// A path with its modification time, size and inode, used to detect that the file was written or replaced.
 type FileState = (PathBuf, Option<(SystemTime, u64, u64)>);
 
 impl Reload {
-    /// Present states of all watched files.
+    /// Returns the current state of every watched file.
     pub(crate) fn file_states(&self) -> Vec<FileState> {
         let config = &self.running.config;
         let pairs = self.origins.load().files(&self.domains.load()).unwrap_or_default();
@@ -57,7 +61,7 @@ impl Reload {
             .collect()
     }
 
-    /// Reloads everything. If the configuration is invalid, nothing changes.
+    /// Reloads the configuration. If it is invalid, logs the errors and changes nothing.
     pub(crate) fn reload(&mut self) {
         match self.sources.load(&properties::catalogue()) {
             Ok(configuration) => self.apply(configuration),
@@ -79,7 +83,7 @@ impl Reload {
         self.origins.store(Arc::new(new.certificate_origins()));
         self.apply_certificates(&new.config);
         if settings_needing_restart(&self.running.config) != settings_needing_restart(&new.config) {
-            tracing::warn!("some changed settings take effect only after a restart");
+            tracing::warn!("some configuration changes take effect only after a restart");
         }
         self.running = new;
         tracing::info!("reloaded");
@@ -96,13 +100,13 @@ impl Reload {
                 self.remote_tls.set_trust_anchors(&authorities.for_servers);
             }
             Err(error) => {
-                tracing::error!(%error, "reload of the trusted authorities failed; the previous ones stay active");
+                tracing::error!(%error, "failed to reload the trusted CAs; the previous ones stay active");
             }
         }
     }
 }
 
-/// The settings that only a restart changes.
+/// Returns a copy of `config` with the reloadable keys cleared, leaving those that require a restart.
 fn settings_needing_restart(config: &Config) -> Config {
     let mut rest = config.clone();
     rest.tls = crate::config::Tls::default();

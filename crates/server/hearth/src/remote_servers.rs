@@ -1,4 +1,4 @@
-//! Connections with the servers of other domains and with components, as operations for administrators use them.
+//! Adapters that expose s2s and component connections to administrative operations.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,10 +12,10 @@ use ops::{
 };
 use s2s::{Direction, NoAnswer, Proof};
 
-/// The service of this server.
+/// Implements `RemoteServerControl` on top of this node's s2s server.
 pub(crate) struct LocalRemoteServers(pub(crate) Arc<s2s::Server>);
 
-/// The component service of this server.
+/// Implements `ComponentControl` on top of this node's component server.
 pub(crate) struct LocalComponents(pub(crate) Arc<component::Server>);
 
 impl ComponentControl for LocalComponents {
@@ -53,14 +53,14 @@ impl RemoteServerControl for LocalRemoteServers {
     }
 }
 
-/// Says why there is no answer, and what to do.
+/// Explains a failed connection test to the administrator.
 fn explain(domain: &str, reason: NoAnswer) -> Text {
     match reason {
-        NoAnswer::Local => text!("{domain} is a domain of this server"),
-        NoAnswer::Unreachable(why) => text!("cannot connect to the server of {domain}: {why}"),
+        NoAnswer::Local => text!("{domain} is a local domain"),
+        NoAnswer::Unreachable(why) => text!("failed to connect to {domain}: {why}"),
         NoAnswer::Silent => text!(
-            "the server of {domain} can be reached, but does not answer. It probably cannot connect back to this \
-             server. Check this server's DNS records, port and certificate with `hearth check`"
+            "{domain} is reachable but did not respond, probably because it cannot connect back to this server. \
+             Run `hearth check` to verify this server's DNS records, port and certificate"
         ),
     }
 }
@@ -83,7 +83,7 @@ fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
             Proof::Dialback => DomainProof::Dialback,
         }),
         since: connection.since,
-        // The operation adds these.
+        // Filled in by the calling operation.
         stanzas_to_strangers: 0,
         limits_hit: 0,
         waiting: connection.waiting,

@@ -1,4 +1,4 @@
-//! The chat rooms, as operations for administrators use them.
+//! Adapter that exposes the room (MUC) service to administrative operations.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use router::Router;
 use storage::LogId;
 
-/// The room service of this server.
+/// Implements `RoomControl` on top of this node's room service.
 pub(crate) struct LocalRooms {
     pub(crate) rooms: Rooms,
     pub(crate) settings: LiveSettings,

@@ -1,10 +1,10 @@
-//! Unix signals as commands to the server.
+//! Translates Unix signals into lifecycle commands.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// SIGTERM, Ctrl-C, SIGHUP and SIGUSR2.
+/// Signal streams for SIGTERM, SIGINT, SIGHUP and SIGUSR2.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -12,7 +12,7 @@ pub(crate) struct Signals {
     user2: Signal,
 }
 
-/// Command from a signal.
+/// The action that a signal requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Command {
     Stop,
@@ -21,7 +21,7 @@ pub(crate) enum Command {
 }
 
 impl Signals {
-    /// Installs handlers, so that these signals no longer end the process.
+    /// Installs the handlers, after which these signals no longer terminate the process.
     pub(crate) fn catch() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -40,7 +40,7 @@ impl Signals {
         }
     }
 
-    /// Waits for the next stop command, and ignores all others.
+    /// Waits for a stop signal, ignoring all other signals.
     pub(crate) async fn stop(&mut self) {
         while self.next().await != Command::Stop {}
     }

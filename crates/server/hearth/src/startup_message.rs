@@ -1,4 +1,4 @@
-//! Message on the terminal once the server is ready.
+//! The banner printed to standard output once the server is ready.
 
 use std::{
     env,
@@ -14,35 +14,35 @@ use crate::{
     listeners::Addresses,
 };
 
-/// Content of the message.
+/// The information shown in the startup banner.
 pub(crate) struct StartupMessage<'a> {
     pub(crate) configuration: &'a Configuration,
     pub(crate) domains: &'a [String],
     pub(crate) addresses: &'a Addresses,
     pub(crate) chat_page: &'a ChatPage,
-    /// Whether the files of the chat page are installed.
+    /// Whether the web client's files are installed.
     pub(crate) has_chat_client: bool,
     pub(crate) has_accounts: bool,
-    /// Token for the set-up page; `None` if there is an administrator already.
+    /// Token for the setup wizard, or `None` if an administrator already exists.
     pub(crate) setup_token: Option<&'a str>,
 }
 
 impl StartupMessage<'_> {
-    /// Prints the message. Errors are ignored: standard output may be closed.
+    /// Prints the banner, ignoring errors because standard output may be closed.
     pub(crate) fn print(&self) {
         let _ = io::stdout().write_all(self.text().as_bytes());
     }
 
     fn text(&self) -> String {
         let domains = self.domains.join(", ");
-        let mut text = format!("Hearth {} runs for {domains}.\n", env!("CARGO_PKG_VERSION"));
+        let mut text = format!("Hearth {} is serving {domains}.\n", env!("CARGO_PKG_VERSION"));
         for (what, value) in self.lines() {
             let _ = writeln!(text, "  {what:<13}{value}");
         }
         if let (Some(token), Some(console)) = (self.setup_token, self.console().first()) {
             let _ = write!(
                 text,
-                "\nSet this server up in a browser:\n  {console}/setup?token={token}\n"
+                "\nFinish the setup in a browser:\n  {console}/setup?token={token}\n"
             );
             text += &self.remote_address(token);
         }
@@ -58,7 +58,7 @@ impl StartupMessage<'_> {
         text
     }
 
-    /// Address of the set-up page for a browser on another machine: by HTTPS, or through an SSH tunnel.
+    /// Explains how to open the setup wizard from another machine, over HTTPS or through an SSH tunnel.
     fn remote_address(&self, token: &str) -> String {
         let machine = &self.configuration.config.node_name;
         let mut encrypted = self.addresses.admin_tls.iter();
@@ -66,6 +66,7 @@ impl StartupMessage<'_> {
             let port = address.port();
             return format!("From another machine:\n  https://{machine}:{port}/setup?token={token}\n");
         }
+
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
         let Some(address) = plain.chain(&self.addresses.admin_tls).next() else {
             return String::new();
@@ -74,14 +75,15 @@ impl StartupMessage<'_> {
         let tunnels = std::iter::once(address).chain(chat_page);
         let tunnels: Vec<_> = tunnels.map(|to| format!("-L {}:{to}", to.port())).collect();
         let tunnels = tunnels.join(" ");
-        format!("If the browser is on another machine, run this there first:\n  ssh -N {tunnels} {machine}\n")
+        format!("If your browser is on another machine, first open a tunnel from that machine:\n  ssh -N {tunnels} \
+             {machine}\n")
     }
 
-    /// Addresses of the console.
+    /// Returns the admin console URLs that work from this machine.
     fn console(&self) -> Vec<String> {
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
         let plain = plain.map(|address| format!("http://{address}"));
-        // Browsers refuse the address 0.0.0.0.
+        // Browsers do not connect to 0.0.0.0.
         let encrypted = self.addresses.admin_tls.iter().map(|address| {
             if address.ip().is_unspecified() {
                 format!("https://localhost:{}", address.port())
@@ -106,8 +108,8 @@ impl StartupMessage<'_> {
         ];
         [
             ("clients", or_off(&clients.concat())),
-            ("web clients", or_off(&web_clients.concat())),
-            ("chat page", self.chat_page()),
+            ("HTTP", or_off(&web_clients.concat())),
+            ("web client", self.chat_page()),
             (
                 "monitoring",
                 or_off(&formatted(
@@ -130,20 +132,20 @@ impl StartupMessage<'_> {
         ]
     }
 
-    /// Address of the chat page, or what to do to get one.
+    /// Returns the web client's URL, or the reason it is unavailable.
     fn chat_page(&self) -> String {
         let has_listener = !self.addresses.http.is_empty() || !self.addresses.http_tls.is_empty();
         if !has_listener || !self.chat_page.is_enabled() {
             return "off".to_owned();
         }
         if !self.has_chat_client {
-            return "not installed: run `cargo xtask web-client` in the source code".to_owned();
+            return "not installed: run `cargo xtask web-client` in the source tree".to_owned();
         }
         let domain = self.domains.first().map_or("localhost", String::as_str);
         format!("{}/chat", self.chat_page.origin(domain))
     }
 
-    /// Description of certificates that are not from the configuration.
+    /// Describes the certificates in the data directory, which are used when `tls.certificate` is unset.
     fn stored_certificates(&self) -> String {
         let origins = self.configuration.certificate_origins();
         let (folder, path) = (origins.folder(), origins.folder.display());
@@ -155,7 +157,7 @@ impl StartupMessage<'_> {
         }
     }
 
-    /// Command line for this program that finds this server from any directory.
+    /// Returns a `hearth` invocation that reaches this server from any working directory.
     fn command(&self) -> String {
         let path = |path: &Path| quoted(&absolute(path).display().to_string());
         let file = self.configuration.file.as_deref();
@@ -188,7 +190,7 @@ fn or_off(addresses: &[String]) -> String {
     }
 }
 
-/// The name alone if the program is in the `PATH`, otherwise its path.
+/// Returns `hearth` if the binary is on the `PATH`, and its full path otherwise.
 fn program() -> String {
     let Ok(path) = env::current_exe() else {
         return "hearth".to_owned();

@@ -1,5 +1,6 @@
-//! Statistics of the hosts: people, sessions and messages of each day. Each server adds its messages once an hour, and
-//! one server writes the rest for all.
+//! Daily per-host statistics on users, sessions and messages.
+//!
+//! Every node adds its own message counts once an hour. The leader records the remaining figures for the whole cluster.
 
 use std::{
     collections::BTreeMap,
@@ -20,17 +21,17 @@ use storage::{HostId, StorageError};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// Messages that clients of this server have sent, by their host. They are not stored yet. Every message is counted, so
-/// that needs no lock.
+/// Per-host counts of messages sent by local clients since the last flush. The counters are lock-free because every
+/// message updates them.
 #[derive(Default)]
 pub(crate) struct MessageCounts(ArcSwap<BTreeMap<String, Arc<AtomicU64>>>);
 
-/// Writes the statistics.
+/// Samples session counts and flushes the statistics to the database.
 pub(crate) struct Statistics {
     messages: Arc<MessageCounts>,
     router: Arc<Router>,
     clustering: Clustering,
-    /// Start of the time that is not written yet, and the highest number of sessions of each host since then.
+    /// The start of the current unflushed period, and each host's peak session count within it.
     unwritten: Mutex<(Timestamp, BTreeMap<String, u64>)>,
 }
 
@@ -48,8 +49,10 @@ impl MessageCounts {
         self.add(host, more);
     }
 
-    /// Takes the number of each host with messages, one after another. Messages that come meanwhile stay for the next
-    /// call: otherwise a busy server would never have taken all.
+    /// Lazily resets each host's counter and yields the nonzero counts.
+    ///
+    /// Each host is visited only once, so the iteration ends even under constant load. Messages counted after that are
+    /// left for the next call.
     fn take(&self) -> impl Iterator<Item = (String, u64)> {
         let counts = BTreeMap::clone(&self.0.load());
         let taken = counts
@@ -69,7 +72,7 @@ impl Feature for MessageCounts {
         &[(Side::Sending, Phase::Observe)]
     }
 
-    /// Counts messages with a text. Others say that somebody types, for example.
+    /// Counts only messages with a body, which excludes typing notifications and the like.
     fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         if let Some(sender) = flow.sender
             && matches!(flow.stanza.kind, Kind::Message(_))
@@ -92,7 +95,7 @@ impl Statistics {
         })
     }
 
-    /// Counts the sessions, and writes the statistics at the end of each hour.
+    /// Returns the job that samples session counts every minute and flushes the statistics every hour.
     pub(crate) fn job(self: &Arc<Self>) -> Job {
         let job = Job::new(StaticText("Record host statistics"), MINUTE, Arc::clone(self), |it| {
             it.sample(false)
@@ -100,11 +103,11 @@ impl Statistics {
         job.on_every_server().never_cancelled()
     }
 
-    /// Writes the rest when the server stops.
+    /// Waits for shutdown, then flushes the remaining statistics.
     pub(crate) async fn finish(self: Arc<Self>, stop: CancellationToken) {
         stop.cancelled().await;
         if let Err(error) = self.sample(true).await {
-            tracing::warn!(%error, "could not write the last statistics of hosts");
+            tracing::warn!(%error, "failed to flush host statistics at shutdown");
         }
     }
 
@@ -114,6 +117,7 @@ impl Statistics {
             let known = highest.entry(host).or_insert(0);
             *known = sessions.max(*known);
         }
+
         let now = self.router.storage().now();
         if !is_last && now.as_duration().as_hours() == since.as_duration().as_hours() {
             return Ok(Done::skipped());
@@ -123,7 +127,7 @@ impl Statistics {
         Ok(Done::quietly())
     }
 
-    /// Adds to the statistics of the day with the time `at`. `sessions` has the highest numbers of sessions.
+    /// Updates the statistics for the day containing `at`. `sessions` holds each host's peak session count.
     async fn write(&self, at: Timestamp, sessions: &BTreeMap<String, u64>) -> Result<(), StorageError> {
         let (hosts, statistics) = (self.hosts().await?, self.router.storage().statistics());
         for (host, messages) in self.messages.take() {
@@ -133,6 +137,7 @@ impl Statistics {
                 return Err(error);
             }
         }
+
         if !self.clustering.is_senior() {
             return Ok(());
         }
@@ -144,8 +149,8 @@ impl Statistics {
         statistics.prune(cutoff).await.map(|_| ())
     }
 
-    /// The enabled hosts in the database. The router may still have one that was deleted a moment ago, as the page for
-    /// the first start does.
+    /// Reads the enabled hosts from the database. The router's list could still include a host that was just deleted,
+    /// for example by the setup wizard.
     async fn hosts(&self) -> Result<BTreeMap<String, HostId>, StorageError> {
         let stored = self.router.storage().hosts().list().await?.into_iter();
         let enabled = stored.filter(|host| host.disabled_at.is_none());
@@ -166,7 +171,7 @@ mod tests {
             }
         });
         counts.add("montague.example", 2);
-        // Each host has a new message before its number is stored.
+        // Simulate a new message arriving for each host during the flush.
         let taken: Vec<_> = counts.take().inspect(|(host, _)| counts.add(host, 1)).collect();
         let expected = |capulets, montagues| {
             let hosts = [("capulet.example", capulets), ("montague.example", montagues)];

@@ -1,4 +1,4 @@
-//! Notifications to systemd (sd_notify), if it started this server.
+//! systemd service notifications (`sd_notify`). They do nothing unless systemd started the process.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) fn reloading() {
     }
 }
 
-/// Sends watchdog signals twice per period. They come from a separate tokio task, so they stop if the runtime hangs.
+/// Pings the systemd watchdog twice per period. The pings come from a tokio task, so they stop if the runtime hangs.
 pub(crate) async fn feed_watchdog(stop: CancellationToken) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return;
@@ -33,6 +33,6 @@ pub(crate) async fn feed_watchdog(stop: CancellationToken) {
 
 fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::debug!(%error, "could not notify systemd");
+        tracing::debug!(%error, "failed to notify systemd");
     }
 }

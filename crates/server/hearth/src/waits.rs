@@ -1,6 +1,6 @@
-//! Measures how long this server waits for the processor and for the database, and decides whether it is slow.
+//! Measures CPU scheduling latency and database latency to detect when this node is slow.
 //!
-//! The load does not show that: a server on an overloaded machine uses little processor time, because it gets little.
+//! CPU usage alone cannot show this, because a starved process on an overloaded machine uses very little CPU time.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -9,35 +9,36 @@ use parking_lot::Mutex;
 use storage::{Clock, SlowCause, Slowness, Storage, SystemClock};
 use tokio::time::{Instant, interval, sleep, timeout};
 
-/// Interval between two measurements of the wait for the processor. A container's processor limit has a period of
-/// 100 ms. With that interval, all measurements would fall on the same part of the period.
+/// Interval between CPU latency probes. Container CPU quotas have a 100 ms period, so probing every 100 ms would always
+/// hit the same phase of it.
 const PROBE_INTERVAL: Duration = Duration::from_millis(130);
-/// Longest measurement of the wait for the database.
+/// Timeout for a database probe, and therefore the highest latency recorded.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Interval of samples. Each is the average of the measurements since the previous one.
+/// Interval between samples. A sample is the average of the probes since the previous sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// Number of samples whose median counts. So a single pause, however long, does not make a server slow.
+/// Size of the sliding window. Using its median means that a single stall, however long, does not mark the node as
+/// slow.
 const SAMPLES: usize = 9;
-/// A server is slow if it waits this long for the processor, in microseconds.
+/// CPU latency at which the node is considered slow.
 const PROCESSOR_LIMIT_MICROS: u64 = 50_000;
-/// A server is slow if it waits this long for the database, in microseconds.
+/// Database latency at which the node is considered slow.
 const DATABASE_LIMIT_MICROS: u64 = 200_000;
 
-/// The waits of this server.
+/// Tracks this node's latencies and whether they make it slow.
 #[derive(Default)]
 pub(crate) struct Waits {
     totals: Mutex<WaitTotals>,
     slowness: Mutex<Option<Slowness>>,
 }
 
-/// All measurements since the start.
+/// Cumulative probe results since startup.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WaitTotals {
     pub(crate) processor: WaitTotal,
     pub(crate) database: WaitTotal,
 }
 
-/// All measurements of one kind since the start.
+/// Cumulative results for one type of probe.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WaitTotal {
     count: u64,
@@ -45,22 +46,21 @@ pub(crate) struct WaitTotal {
     last_micros: u64,
 }
 
-/// The last samples of one kind, in microseconds.
+/// Sliding window of samples in microseconds, newest first.
 #[derive(Default)]
 struct Samples(VecDeque<u64>);
 
 impl Waits {
-    /// All measurements since the start.
     pub(crate) fn totals(&self) -> WaitTotals {
         *self.totals.lock()
     }
 
-    /// `None` if this server is not slow.
+    /// Returns why and since when this node has been slow, or `None` if it is not.
     pub(crate) fn slowness(&self) -> Option<Slowness> {
         *self.slowness.lock()
     }
 
-    /// Measures, decides, and tells the other servers. Never returns.
+    /// Runs the probes, evaluates them and publishes the result to peers. Never returns.
     pub(crate) async fn run(self: Arc<Self>, storage: Storage, history: History) {
         tokio::join!(
             self.measure_processor(),
@@ -70,8 +70,10 @@ impl Waits {
         );
     }
 
-    /// Measures how late a task runs after its timer has ended. The tasks of clients wait as long. After a pause, all
-    /// missed measurements are made at once. So a long pause counts as often as clients would have noticed it.
+    /// Measures how long after its timer fires a task gets to run, which is the delay that client tasks see too.
+    ///
+    /// Ticks missed during a stall all fire afterward, so a long stall is weighted by how many clients it would have
+    /// affected.
     async fn measure_processor(&self) {
         let mut ticks = interval(PROBE_INTERVAL);
         loop {
@@ -80,15 +82,16 @@ impl Waits {
         }
     }
 
-    /// Measures the time until the queued messages are written and a simple query is answered. A client that reads its
-    /// archive waits as long.
+    /// Measures the time to flush queued messages and run a trivial query, which is what a client waits for when it
+    /// reads its archive.
     async fn measure_database(&self, storage: &Storage) {
         loop {
             let began = Instant::now();
             let probe = async { storage.log().flush().await.and(storage.check().await) };
             let wait = match timeout(DATABASE_TIMEOUT, probe).await {
                 Ok(Ok(())) => began.elapsed(),
-                // An error may come quickly, but clients have to wait until the database works again.
+                // Count errors as timeouts. A query may fail fast, but clients still have to wait for the database to
+                // recover.
                 Ok(Err(_)) | Err(_) => DATABASE_TIMEOUT,
             };
             self.totals.lock().database.add(wait);
@@ -96,6 +99,7 @@ impl Waits {
         }
     }
 
+    /// Periodically compares the median latencies with their thresholds and updates the slow state.
     async fn decide(&self) {
         let (mut before, mut processor, mut database) = (self.totals(), Samples::default(), Samples::default());
         loop {
@@ -106,6 +110,7 @@ impl Waits {
             before = now;
             base::metrics::PROCESSOR_WAIT.set(Duration::from_micros(processor));
             base::metrics::DATABASE_WAIT.set(Duration::from_micros(database));
+
             let was = self.slowness().map(|slowness| slowness.cause);
             let cause = slow_cause(processor, database, was);
             if cause != was {
@@ -116,8 +121,8 @@ impl Waits {
         }
     }
 
-    /// Writes the state to the database. A slow server repeats that, because it gets a new row when it rejoins the
-    /// cluster.
+    /// Writes the slow state to the database. A slow node keeps rewriting it, because rejoining the cluster gives the
+    /// node a new row.
     async fn publish(&self, history: &History) {
         let mut may_be_stored = false;
         loop {
@@ -128,7 +133,7 @@ impl Waits {
                 match history.set_slowness(slowness).await {
                     Ok(()) => may_be_stored = slowness.is_some(),
                     Err(error) => {
-                        tracing::debug!(%error, "could not store whether this server is slow; retrying in 2 s");
+                        tracing::debug!(%error, "failed to store this node's slow state; retrying in 2 s");
                     }
                 }
             }
@@ -143,7 +148,7 @@ impl WaitTotal {
         self.count += 1;
     }
 
-    /// Average of the measurements after an earlier total, in microseconds. The last measurement if there is no new one.
+    /// Returns the average latency since the `before` snapshot, or the latest measurement if there are no new ones.
     pub(crate) fn average_micros_since(self, before: Self) -> u64 {
         let average = (self.sum_micros - before.sum_micros).checked_div(self.count - before.count);
         average.unwrap_or(self.last_micros)
@@ -151,7 +156,7 @@ impl WaitTotal {
 }
 
 impl Samples {
-    /// Adds a sample, and returns the median. Samples that a new server does not have yet count as 0.
+    /// Adds a sample and returns the median. The window is padded with zeros until it has filled up.
     fn add(&mut self, micros: u64) -> u64 {
         self.0.push_front(micros);
         self.0.resize(SAMPLES, 0);
@@ -161,8 +166,10 @@ impl Samples {
     }
 }
 
-/// Decides by the waits in microseconds. A cause ends only below half of its limit, so that the state does not change
-/// all the time. The processor comes first, because a wait for it also makes each query slow.
+/// Returns the reason the node is slow, if any, given its latencies in microseconds.
+///
+/// To prevent flapping, the current cause only clears below half of its threshold. CPU takes precedence, because CPU
+/// starvation also slows down every query.
 fn slow_cause(processor: u64, database: u64, was: Option<SlowCause>) -> Option<SlowCause> {
     let waits = [
         (SlowCause::Processor, processor, PROCESSOR_LIMIT_MICROS),
@@ -178,13 +185,13 @@ fn log_change(cause: Option<SlowCause>, processor_micros: u64, database_micros: 
     match cause {
         Some(SlowCause::Processor) => tracing::warn!(
             millis = processor_micros / 1000,
-            "this server is slow: it waits for the processor"
+            "this node is slow: high CPU scheduling latency"
         ),
         Some(SlowCause::Database) => tracing::warn!(
             millis = database_micros / 1000,
-            "this server is slow: it waits for the database"
+            "this node is slow: high database latency"
         ),
-        None => tracing::info!("this server is not slow any more"),
+        None => tracing::info!("this node is no longer slow"),
     }
 }
 
@@ -217,7 +224,7 @@ mod tests {
         let waits = Arc::<Waits>::default();
         let probe = Arc::clone(&waits);
         tokio::spawn(async move { probe.measure_processor().await });
-        // The server works for a second, and stands still for a second. On average a client waits a quarter of one.
+        // The node alternately runs and stalls for one second, so the average client waits 250 ms.
         for _ in 0..10 {
             sleep(Duration::from_secs(1)).await;
             tokio::time::advance(Duration::from_secs(1)).await;

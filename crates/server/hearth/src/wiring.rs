@@ -29,7 +29,8 @@ use crate::{
     links::Links,
 };
 
-/// The authenticator, which follows the properties. Without a pepper, there are no login tokens.
+/// Creates the authenticator and subscribes it to property changes. Login tokens are disabled if `token_pepper` is
+/// `None`.
 pub(crate) async fn authenticator(
     platform: &Platform,
     storage: &Storage,
@@ -50,7 +51,7 @@ pub(crate) async fn authenticator(
     Ok(authenticator)
 }
 
-/// The sources of accounts. The authenticator uses them from now on.
+/// Creates the authentication backends and attaches them to the authenticator.
 pub(crate) fn sources(
     config: &Config,
     storage: &Storage,
@@ -75,7 +76,8 @@ pub(crate) fn sources(
     sources
 }
 
-/// Webhooks, feeds, hooks and rules. They apply from now on, also to logins.
+/// Loads the webhooks, feeds, policy hooks and rules, and attaches them to the authenticator so that they also screen
+/// logins.
 pub(crate) async fn integrations(
     config: &Config,
     storage: &Storage,
@@ -101,7 +103,7 @@ fn client_tls(
     certificates: &CertificateManager,
 ) -> Arc<dyn Fn() -> Result<Arc<rustls::ClientConfig>, String> + Send + Sync> {
     let certificates = certificates.clone();
-    Arc::new(move || certificates.client_tls().map_err(|why| why.to_string()))
+    Arc::new(move || certificates.client_tls().map_err(|error| error.to_string()))
 }
 
 /// Dependencies of [`Services`].
@@ -111,7 +113,7 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) authenticator: &'a Authenticator,
     pub(crate) sources: &'a Arc<Sources>,
     pub(crate) integrations: &'a Arc<Integrations>,
-    /// Router of the running server.
+    /// `None` when a command runs without a server.
     pub(crate) router: Option<Arc<router::Router>>,
     pub(crate) live: Arc<dyn SessionControl>,
     pub(crate) cluster: Arc<dyn ClusterLive>,
@@ -120,17 +122,17 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) rooms: Arc<dyn RoomControl>,
     pub(crate) server: Arc<dyn ServerLive>,
     pub(crate) certificates: &'a CertificateManager,
-    /// This server listens for ACME challenges.
+    /// Whether this node listens for ACME challenges.
     pub(crate) answers_challenges: bool,
     pub(crate) sealing: &'a Sealing,
     pub(crate) links: &'a Links,
-    /// Files of this server for backups.
+    /// Node-local files to include in backups.
     pub(crate) server_files: Arc<dyn ServerFiles>,
     pub(crate) settings: &'a Current,
     pub(crate) config: &'a Config,
 }
 
-/// Creates all operations for administrators.
+/// Builds the services behind all administrative operations.
 pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     let ServiceParts {
         storage,
@@ -207,8 +209,8 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     }
 }
 
-/// Warns about configured hosts that the database does not have. The configuration's hosts are used at the first start
-/// only.
+/// Warns about configured domains that are not in the database, since the `domains` key only takes effect on first
+/// start.
 pub(crate) fn warn_of_missing_hosts(configuration: &Configuration, hosts: &[Host]) {
     let known: Vec<String> = hosts.iter().map(|host| host.domain.clone()).collect();
     for domain in configuration.missing_hosts(&known) {
@@ -219,7 +221,6 @@ pub(crate) fn warn_of_missing_hosts(configuration: &Configuration, hosts: &[Host
     }
 }
 
-/// Domains of all enabled hosts.
 pub(crate) fn enabled_domains(hosts: &[Host]) -> Vec<String> {
     let enabled = hosts.iter().filter(|host| host.disabled_at.is_none());
     enabled.map(|host| host.domain.clone()).collect()

@@ -1,4 +1,4 @@
-//! Format of a session in the session directory.
+//! Encoding of sessions in the cluster's session directory.
 
 use bytes::Bytes;
 use cluster::{CacheDescription, DirectoryEntry, NodeId};
@@ -21,17 +21,16 @@ pub(super) struct EntryValue {
     bound_at: Timestamp,
 }
 
-/// Key of a session: its full JID.
+/// Returns the directory key for a session, which is its full JID.
 pub(super) fn key(full: &Jid) -> Bytes {
     Bytes::copy_from_slice(full.as_str().as_bytes())
 }
 
-/// The full JID of a key.
+/// Parses a directory key back into a full JID.
 pub(super) fn jid(key: &[u8]) -> Option<Jid> {
     std::str::from_utf8(key).ok()?.parse().ok()
 }
 
-/// Creates the entry of a session.
 pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
     let fields = EntryValue {
         account: session.account,
@@ -50,7 +49,7 @@ pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
     }
 }
 
-/// Reads a session from its entry.
+/// Converts a directory entry to a session. Returns `None` if the key is not a valid JID.
 pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
     let fields = &entry.value;
     Some(SessionEntry {
@@ -67,11 +66,11 @@ pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
     })
 }
 
-/// Description of the session directory for administrators.
+/// Describes the session directory in the administrator's cache list.
 pub(super) const DESCRIPTION: CacheDescription = CacheDescription {
-    lifetime: StaticText("as long as the session"),
+    lifetime: StaticText("until the session ends"),
     kept: Some(StaticText(
-        "its entries are the sessions themselves; close a session to remove its entry",
+        "each entry is a live session; close the session to remove it",
     )),
     describe,
 };
@@ -86,10 +85,10 @@ fn describe(key: &[u8], value: &[u8]) -> (String, String) {
 fn session_text(entry: &EntryValue) -> String {
     let presence = match entry.priority {
         Some(priority) => format!("available, priority {priority}"),
-        None => "not available".to_owned(),
+        None => "unavailable".to_owned(),
     };
     let roster = if entry.is_interested {
-        ", gets roster pushes"
+        ", receives roster pushes"
     } else {
         ""
     };

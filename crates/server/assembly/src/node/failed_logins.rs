@@ -1,5 +1,5 @@
-//! Failed logins, shared by all servers of the cluster. Without that, an attacker would have as many attempts on each
-//! server.
+//! Cluster-wide counting of failed logins. With per-node counters alone, an attacker would get a fresh set of attempts
+//! on every node.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
@@ -14,29 +14,29 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-/// Maximum number of addresses, the same as on a standalone server.
+/// Maximum number of IP addresses tracked. Matches the limit on a standalone node.
 const ENTRIES_MAX: u64 = 16_384;
-/// Maximum number of queued logins. When the queue is full, only this server counts them.
+/// Maximum number of logins waiting to be replicated. Any excess is only counted locally.
 const QUEUE_MAX: usize = 4_096;
-/// Maximum number of logins written in one batch. Those from the same address are combined.
+/// Maximum number of logins per batch. Logins from the same IP address are coalesced into one write.
 const BATCH_MAX: usize = 512;
 
 type FailureCache = Entries<LoginSource, SourceFailures>;
 
-/// Failed logins of all servers, as this one knows them.
+/// Reads failure counts from the local replica and queues new logins for replication.
 struct SharedCounter {
     failures: FailureCache,
     logins: mpsc::Sender<CountedLogin>,
 }
 
-/// Removes failed logins: those that all servers share, and those that each server keeps in its own memory.
+/// Handle for clearing failed login counters, both cluster-wide and node-local.
 #[derive(Clone)]
 pub struct FailedLogins {
     shared: FailureCache,
     authenticator: Authenticator,
 }
 
-/// Forgets the failed logins that a node itself has counted: from one address, or all.
+/// RPC that clears a node's local failure counters for one IP address, or for all if `None`.
 #[derive(Serialize, Deserialize)]
 pub struct ForgetFailures(pub Option<IpAddr>);
 
@@ -45,7 +45,7 @@ base::rpc::requests! {
 }
 
 impl FailedLogins {
-    /// From now on, counts failed logins in the clustered cache.
+    /// Makes `authenticator` count failed logins in the clustered cache.
     pub(super) fn share(caches: &ClusteredCache, authenticator: &Authenticator) -> Self {
         let shared: FailureCache = caches.entries(definition());
         let (logins, receiver) = mpsc::channel(QUEUE_MAX);
@@ -60,7 +60,7 @@ impl FailedLogins {
         }
     }
 
-    /// Registers the handler that forgets the failures in this server's memory.
+    /// Registers the RPC handler that clears this node's local counters.
     pub(super) fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
         handlers.register(move |_, ForgetFailures(address)| {
@@ -69,7 +69,7 @@ impl FailedLogins {
         });
     }
 
-    /// Removes the shared failures from an address.
+    /// Clears the cluster-wide counters for an IP address.
     pub async fn remove_shared(&self, address: IpAddr) -> Result<(), ProposeError> {
         for kind in LoginKind::ALL {
             self.shared.remove(&LoginSource::new(kind, address)).await?;
@@ -86,8 +86,8 @@ fn definition() -> Definition {
             bytes: None,
         },
         description: CacheDescription {
-            lifetime: StaticText("until the failed logins no longer count"),
-            // Clearing is allowed: it unlocks blocked addresses and starts counting from zero.
+            lifetime: StaticText("until the failed logins expire"),
+            // Administrators may clear this cache, which lifts lockouts and resets the counters.
             kept: None,
             describe: |key, value| {
                 CacheDescription::decoded(key, value, |source: LoginSource, failures: SourceFailures| {
@@ -136,16 +136,16 @@ async fn write_batches(failures: FailureCache, mut receiver: mpsc::Receiver<Coun
 }
 
 async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedLogin]) {
-    let change = |held: Option<&CachedValue<SourceFailures>>| {
-        let mut failures = held.map(|held| held.value.clone()).unwrap_or_default();
+    let change = |cached: Option<&CachedValue<SourceFailures>>| {
+        let mut failures = cached.map(|cached| cached.value.clone()).unwrap_or_default();
         logins.iter().for_each(|login| failures.count(login));
-        // The time window starts with the first failure; later ones do not extend it.
-        let until = held
-            .and_then(|held| held.until)
+    // The window starts at the first failure; later failures do not extend it.
+        let until = cached
+            .and_then(|cached| cached.until)
             .or_else(|| logins.iter().map(|login| login.until).max());
         (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::ForEver, Ttl::Until)))
     };
     if let Err(error) = failures.update(source, change).await {
-        tracing::debug!(target: "auth", %error, "could not share failed logins with other nodes");
+        tracing::debug!(target: "auth", %error, "failed to replicate login failures to peers");
     }
 }

@@ -1,4 +1,4 @@
-//! Handler for cluster events: passes them to the router, and tells users about sessions lost with a node.
+//! Delivers cluster events to the router, including the sessions and messages affected by a node failure.
 
 use std::{collections::HashSet, future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
@@ -24,23 +24,29 @@ use super::{
 
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Implements [`ClusterHandler`] for this server.
+/// The [`ClusterHandler`] that keeps the router in sync with the cluster.
 pub struct ClusterHost {
     router: Arc<Router>,
     settings: watch::Receiver<cluster::Settings>,
     runtime: Handle,
     sessions: Arc<Directory<EntryValue>>,
     losses: mpsc::UnboundedSender<NodeLossEvent>,
+    /// The current membership, if this node is in a cluster.
     current: ArcSwapOption<Membership>,
+    /// Records which node is the PubSub writer for each domain.
     writers: Arc<Claims<String>>,
 }
 
-/// Losses that users are told about. Handling them may wait for the database, so they are queued and handled one after
-/// another. The queue is short: one entry per failed node, and the links limit the undelivered messages.
+/// A loss that users must be notified of.
+///
+/// Handling an event may wait for the database, so events are queued and processed sequentially. The queue stays short
+/// because there is one entry per failed node and each link bounds its undelivered messages.
 enum NodeLossEvent {
-    /// A node is gone, with the messages that it did not receive.
+    /// A node was lost. Carries the messages it never received.
     Node(NodeId, Vec<Bytes>),
+    /// Messages that could not be delivered to a node.
     Undelivered(NodeId, Vec<Bytes>),
+    /// Remote sessions that are no longer in the directory, and the IDs of the remaining members.
     Sessions(Vec<Arc<SessionEntry>>, HashSet<u64>),
 }
 
@@ -71,12 +77,12 @@ impl ClusterHost {
         })
     }
 
-    /// Membership of this node; `None` while it is in no cluster.
+    /// Returns this node's membership, or `None` if it is not in a cluster.
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.current.load_full()
     }
 
-    /// Number of a node's sessions in the session directory.
+    /// Counts the sessions that the directory lists for `node`.
     pub fn sessions(&self, node: NodeId) -> u64 {
         self.membership().map_or(0, |membership| {
             membership.with_state(|machine| self.sessions.count(machine, node))
@@ -99,7 +105,7 @@ impl ClusterHost {
 
     /// Replaces the router's remote sessions with those in the cluster's state.
     fn replace_remote_sessions(&self, machine: &Machine) {
-        let _here = self.runtime.enter();
+        let _guard = self.runtime.enter();
         let mut current = HashSet::new();
         for entry in self.sessions.entries(machine) {
             if let Some(entry) = entry::read(&entry) {
@@ -114,7 +120,7 @@ impl ClusterHost {
     }
 
     fn apply_change(&self, machine: &Machine, change: &Change) {
-        let _here = self.runtime.enter();
+        let _guard = self.runtime.enter();
         match self.sessions.change(change) {
             Some(DirectoryChange::Put(entry)) => {
                 if let Some(session) = entry::read(&entry) {
@@ -134,7 +140,7 @@ impl ClusterHost {
     }
 }
 
-/// Task that handles lost nodes and sessions, one event after another.
+/// Processes node and session losses in order.
 async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<NodeLossEvent>) {
     while let Some(loss) = lost.recv().await {
         match loss {
@@ -145,7 +151,8 @@ async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<No
     }
 }
 
-/// Session entries of this node without a session. They remain when a session ends while the cluster cannot be updated.
+/// Returns this node's directory entries that have no live session. An entry is left behind when its session ends while
+/// the cluster cannot accept writes.
 fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: &Membership) -> Vec<(Jid, u64)> {
     let own_node = membership.me();
     let own: Vec<(Jid, u64)> = membership.with_state(|machine| {
@@ -176,7 +183,7 @@ impl ClusterHandler for ClusterHost {
             router.join(Arc::new(peers), undelivered.collect()).await;
         });
         Box::pin(async move {
-            // After a panic, the sessions published so far remain.
+            // If the task panics, the sessions it has already published stay in the directory.
             let _ = joining.await;
         })
     }
@@ -224,7 +231,7 @@ impl ClusterHandler for ClusterHost {
         let router = Arc::clone(&self.router);
         let leaving = self.runtime.spawn(async move { set_standalone(&router, &fence).await });
         Box::pin(async move {
-            // A panic is logged already; nothing else to do.
+            // A panic has already been logged.
             let _ = leaving.await;
         })
     }
@@ -235,7 +242,7 @@ impl ClusterHandler for ClusterHost {
             let handled = AssertUnwindSafe(router.on_message(from.0, body)).catch_unwind().await;
             if handled.is_err() {
                 // Continue with the next message.
-                tracing::error!(target: "cluster", from = storage::server_name(from.0), "panic while handling a message of another node");
+                tracing::error!(target: "cluster", from = storage::server_name(from.0), "panicked while handling a message from a peer");
             }
         })
     }
@@ -245,7 +252,7 @@ impl ClusterHandler for ClusterHost {
     }
 }
 
-/// Switches the router to standalone mode. It is active while the fence is open.
+/// Switches the router to standalone mode, in which it is active only while `fence` is open.
 pub(super) async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
     let gate = FenceGate(Arc::clone(fence));
     router.leave(Arc::new(Standalone::behind(Arc::new(gate)))).await;

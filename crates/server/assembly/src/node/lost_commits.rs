@@ -1,10 +1,10 @@
-//! Reaction of a server when any server has found that a failover of the database has lost commits.
+//! Recovery after any node detects that a database failover lost committed transactions.
 
 use std::sync::Arc;
 
 use router::Router;
 
-/// Logs each loss, and has the router compare its memory with the database. Returns when the storage is closed.
+/// Logs each loss and makes the router reconcile its in-memory state with the database. Returns when storage is closed.
 pub(super) async fn follow(router: Arc<Router>) {
     let (mut changes, mut known) = (router.storage().cluster().changes(), None);
     while let Some(versions) = changes.changed().await {
@@ -14,8 +14,8 @@ pub(super) async fn follow(router: Arc<Router>) {
         {
             tracing::error!(
                 target: "hearth",
-                "the database has lost changes that it had confirmed, probably in a failover to a standby that was behind; \
-                 messages, accounts and settings of that time may be missing"
+                "the database lost committed transactions, probably in a failover to a lagging standby; messages, \
+                 accounts and settings from that period may be missing"
             );
             base::metrics::DATABASE_COMMITS_LOST.increment();
             router.on_commits_lost().await;

@@ -1,13 +1,10 @@
-//! A server as a cluster node. With clustering off, it is a node that stands alone.
+//! Runs a server as a cluster node, or as a standalone node when clustering is disabled.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | requests from the router to other nodes | `peers` |
-//! | events from the cluster to the router | `host` |
-//! | format of a session in the session directory | `entry` |
-//! | failed logins, shared by all nodes | `failed_logins` |
-//! | database outages and failovers | `outage_logins`, `lost_commits` |
-//! | shutdown order | `shutdown` |
+//! - `peers` carries the router's requests to the cluster, and `host` delivers cluster events to the router.
+//! - `entry` encodes sessions for the session directory.
+//! - `failed_logins` shares lockout counters between nodes.
+//! - `outage_logins` and `lost_commits` handle database outages and failovers.
+//! - `shutdown` defines the shutdown order.
 
 mod entry;
 mod failed_logins;
@@ -38,11 +35,11 @@ pub struct Node {
     server: Server,
     /// The cluster engine.
     pub cluster: Arc<Cluster>,
-    /// Tasks that end with [`Node::stop`].
+    /// Tasks that run until [`Node::stop`].
     pub background: Background,
 }
 
-/// A node that other nodes cannot reach yet, so that no request arrives before its handler.
+/// A node that peers cannot reach yet, so RPC handlers can be registered before any request arrives.
 pub struct PendingNode {
     server: Server,
     settings: watch::Receiver<Settings>,
@@ -50,12 +47,12 @@ pub struct PendingNode {
     pub host: Arc<ClusterHost>,
     /// The cluster-wide lockout counters.
     pub failed_logins: FailedLogins,
-    /// Handlers for requests of other nodes.
+    /// Handlers for RPCs from peers.
     pub rpc: base::rpc::Handlers,
 }
 
 impl PendingNode {
-    /// Prepares a node that joins or leaves the cluster as `properties` say. Needs a tokio runtime.
+    /// Prepares a node that joins or leaves the cluster according to `properties`. Requires a tokio runtime.
     #[must_use]
     pub fn new(server: &Server, properties: &Current) -> Self {
         let (sender, settings) = watch::channel(properties.read::<Settings>());
@@ -106,7 +103,7 @@ impl PendingNode {
 }
 
 impl Node {
-    /// Accepts clients.
+    /// Accepts c2s connections once the fence has opened.
     pub fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
         for (begin, listeners) in [(Begin::StartTls, starttls), (Begin::DirectTls, direct_tls)] {
             for listener in listeners {
@@ -116,7 +113,7 @@ impl Node {
         }
     }
 
-    /// Accepts the servers of other domains.
+    /// Accepts s2s connections once the fence has opened.
     pub fn serve_remote_servers(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
         for (is_direct_tls, listeners) in [(false, starttls), (true, direct_tls)] {
             for listener in listeners {
@@ -126,7 +123,7 @@ impl Node {
         }
     }
 
-    /// Accepts external components.
+    /// Accepts external component connections once the fence has opened.
     pub fn serve_components(&self, listeners: Vec<Listener>) {
         for listener in listeners {
             let components = Arc::clone(self.server.components());
@@ -134,7 +131,8 @@ impl Node {
         }
     }
 
-    /// Runs a task once the fence has opened, unless the node stops first. The task must end by itself on shutdown.
+    /// Runs `task` once the fence has opened, unless the node stops first. A running task is never cancelled, so it
+    /// must exit on its own at shutdown.
     pub fn spawn_when_active(&self, task: impl Future<Output = ()> + Send + 'static) {
         let fence = Arc::clone(self.cluster.fence());
         self.background.spawn(|stop| async move {
@@ -170,6 +168,6 @@ async fn follow_blocklist(router: Arc<Router>) {
 async fn write_traces(router: Arc<Router>, stop: CancellationToken) {
     stop.run_until_cancelled(router.tracer().write_traces()).await;
     if let Err(error) = router.tracer().end_traces().await {
-        tracing::warn!(target: "hearth", %error, "could not write the last traces of messages");
+        tracing::warn!(target: "hearth", %error, "failed to flush delivery traces");
     }
 }

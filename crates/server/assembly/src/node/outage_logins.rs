@@ -1,4 +1,4 @@
-//! Request that asks the other nodes for an account while the database is away, so that its user can log in at any node.
+//! Looks up accounts on peers during a database outage, so that users can still log in on any node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use cluster::{Cluster, Targets};
 use serde::{Deserialize, Serialize};
 use storage::{Accounts, LoginAnswer, LoginQuery};
 
-/// Timeout for the answers. A node gives up on the database well before.
+/// RPC timeout. A peer gives up on its own database query well within this time.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -17,7 +17,7 @@ base::rpc::requests! {
     "hearth.find-login": FindLogin => LoginAnswer;
 }
 
-/// Lets this node answer the others.
+/// Registers the handler for login queries from peers.
 pub(super) fn register(handlers: &Handlers, accounts: &Accounts) {
     let accounts = accounts.clone();
     handlers.register(move |_, FindLogin(query)| {
@@ -26,7 +26,7 @@ pub(super) fn register(handlers: &Handlers, accounts: &Accounts) {
     });
 }
 
-/// Lets this node ask the others.
+/// Enables `accounts` to send login queries to peers.
 pub(super) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
     let cluster = Arc::downgrade(cluster);
     accounts.connect_nodes(Box::new(move |query| {

@@ -1,4 +1,4 @@
-//! Implements the router's requests to other nodes with the cluster.
+//! Implements the router's `Peers` interface on top of the cluster engine.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::entry::{self, EntryValue};
 
-/// The cluster's fence as the router's [`ActivityGate`], for a server that is in no cluster or has not joined yet.
+/// Adapts the cluster fence to the router's [`ActivityGate`] while a node is standalone or has not joined yet.
 pub(super) struct FenceGate(pub(super) Arc<Fence>);
 
 /// Implements [`Peers`] for a member of the cluster.
@@ -22,7 +22,7 @@ pub(super) struct ClusterPeers {
     pub(super) runtime: Handle,
 }
 
-/// How long a session that ends waits for the removal of its entry.
+/// Maximum time a closing session waits for its directory entry to be removed.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ActivityGate for FenceGate {
@@ -42,7 +42,8 @@ impl Peers for ClusterPeers {
     }
 
     fn is_active(&self) -> bool {
-        // The fence opens for the next membership before the router has it. Stanzas sent through this one would be lost.
+        // The fence opens for the next membership before the router switches to it. Stanzas sent through the old
+        // membership in that window would be lost.
         self.membership.fence().is_open() && !self.membership.is_over()
     }
 
@@ -95,7 +96,7 @@ impl Peers for ClusterPeers {
             .runtime
             .spawn(async move { sessions.remove(key, generation).await });
         Box::pin(async move {
-            // Wait only a short time; the removal continues in the background.
+            // On timeout, the removal continues in the background.
             let _ = tokio::time::timeout(WITHDRAW_TIMEOUT, removing).await;
         })
     }

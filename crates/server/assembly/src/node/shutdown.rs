@@ -1,5 +1,7 @@
-//! Graceful shutdown. Each step may still send through the later ones: clients, rooms, other domains and components,
-//! the cluster, and finally the database.
+//! Graceful shutdown.
+//!
+//! Subsystems stop in dependency order, so each can still send through those that follow it: clients, rooms, federation
+//! and components, the cluster, and finally the database.
 
 use std::time::Duration;
 
@@ -11,22 +13,22 @@ use super::Node;
 
 /// Timeout for closing all client streams.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for handing the chat rooms over to other servers, after the streams are closed.
+/// Timeout for handing rooms over to peers.
 const ROOMS_TIMEOUT: Duration = Duration::from_secs(4);
-/// Timeout for sending what waits for other servers and components, after the rooms are handed over.
+/// Timeout for flushing stanzas queued for remote servers and components.
 const REMOTE_SERVERS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for leaving the cluster, after the connections with other servers are closed.
+/// Timeout for leaving the cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(6);
-/// Timeout for the remaining HTTP and control requests, after leaving the cluster.
+/// Timeout for in-flight HTTP and control requests to finish.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for writing all messages to disk, as the last step.
+/// Timeout for flushing pending messages to the database.
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Node {
-    /// Stops the node and closes its database. Once `hurry` completes, it no longer waits for client streams.
+    /// Stops the node and closes its database. Stops waiting for client streams to close as soon as `hurry` completes.
     ///
     /// # Errors
-    /// If the last messages could not be written.
+    /// Fails if pending messages could not be flushed to the database.
     pub async fn stop(&self, hurry: impl Future<Output = ()>) -> anyhow::Result<()> {
         let server = &self.server;
         if let Some(rooms) = &server.rooms {
@@ -43,7 +45,7 @@ impl Node {
             if timeout(ROOMS_TIMEOUT, rooms.stopped(&server.router)).await.is_err() {
                 tracing::warn!(
                     target: "hearth",
-                    "some chat rooms were not handed over in time; other servers take them over"
+                    "room handover timed out; the remaining rooms will fail over to other nodes"
                 );
             }
         }
@@ -61,8 +63,8 @@ impl Node {
 
         let flushed = timeout(STORAGE_TIMEOUT, server.router.storage().close()).await;
         self.cluster.end().await;
-        let flushed = flushed.context("timeout while writing the last messages to the database")?;
+        let flushed = flushed.context("timed out flushing pending messages to the database")?;
         flushed
-            .context("could not write the last messages to the database; they were not acknowledged to their senders")
+            .context("failed to flush pending messages to the database; they were not acknowledged to their senders")
     }
 }

@@ -1,5 +1,7 @@
-//! Requests for BOSH sessions of other nodes. A client may wait for its response for a minute, and the links between
-//! nodes allow only a few RPCs at a time. So one RPC passes on the request, and another one brings the response.
+//! Forwards BOSH requests to the node that owns the session.
+//!
+//! A long poll can last a minute, and cluster links allow only a few concurrent RPCs, so no RPC stays open for the
+//! duration of a poll. One RPC delivers the request, and a second one in the opposite direction delivers the response.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -23,15 +25,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest response that fits into an RPC.
 const RESPONSE_BYTES_MAX: usize = 1_000_000;
 
-/// Passes a request on. The answer means that it has arrived.
+/// A forwarded BOSH request. The RPC reply only acknowledges receipt.
 #[derive(Serialize, Deserialize)]
 struct Request {
-    /// Number that the response will have.
+    /// Correlation ID, echoed in the response.
     id: u64,
     body: Bytes,
 }
 
-/// Brings the response.
+/// The response to the forwarded request with the same `id`.
 #[derive(Serialize, Deserialize)]
 struct Response {
     id: u64,
@@ -43,18 +45,18 @@ base::rpc::requests! {
     "hearth.bosh-response": Response => ();
 }
 
-/// The way between the BOSH sessions of this node and those of the others.
+/// Forwards BOSH requests to peers and handles the requests they forward here.
 pub(crate) struct BoshForwarding {
     bosh: Weak<Bosh>,
     cluster: OnceLock<Weak<Cluster>>,
     next_id: AtomicU64,
-    /// Clients of this node that wait for another one.
+    /// Local clients waiting for a peer's response, by request ID.
     waiting: Mutex<HashMap<u64, oneshot::Sender<BoshResponse>>>,
-    /// Requests of other nodes that wait for their response. One may come twice after the loss of a link.
+    /// In-flight requests from peers. Used to drop duplicates, which can arrive after a link failure.
     handling: Mutex<HashSet<(NodeId, u64)>>,
 }
 
-/// Removes a client that no longer waits.
+/// Removes a client from `waiting` when dropped.
 struct Waiting<'a> {
     forwarding: &'a BoshForwarding,
     id: u64,
@@ -67,7 +69,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl BoshForwarding {
-    /// Registers the handlers. [`BoshForwarding::join`] must follow.
+    /// Registers the RPC handlers. Call [`BoshForwarding::join`] once the cluster engine has started.
     pub(crate) fn register(handlers: &Handlers, bosh: &Arc<Bosh>) -> Arc<Self> {
         let forwarding = Arc::new(Self {
             bosh: Arc::downgrade(bosh),
@@ -87,7 +89,7 @@ impl BoshForwarding {
         let here = Arc::clone(&forwarding);
         handlers.register(move |_, Response { id, response }| {
             if let Some(client) = here.waiting.lock().remove(&id) {
-                // If the client has gone, it asks again.
+                // A client that has disconnected will retry the request.
                 let _ = client.send(response);
             }
             std::future::ready(Ok(()))
@@ -95,9 +97,9 @@ impl BoshForwarding {
         forwarding
     }
 
-    /// From now on, sessions of other nodes can be reached.
+    /// Enables forwarding to sessions on other nodes.
     pub(crate) fn join(self: Arc<Self>, cluster: &Arc<Cluster>) {
-        // Only the first call counts.
+        // Only the first call sets the cluster.
         let _ = self.cluster.set(Arc::downgrade(cluster));
         if let Some(bosh) = self.bosh.upgrade() {
             bosh.set_nodes(self);
@@ -108,24 +110,25 @@ impl BoshForwarding {
         self.cluster.get()?.upgrade()
     }
 
-    /// Answers a request of another node.
+    /// Handles a request forwarded by a peer and sends the response back.
     async fn handle(self: Arc<Self>, from: NodeId, request: Request) {
         let Request { id, body } = request;
         if let Some(bosh) = self.bosh.upgrade() {
             let mut response = bosh.answer_here(body).await;
             if response.body.len() > RESPONSE_BYTES_MAX {
-                tracing::warn!(target: "bosh", bytes = response.body.len(), "response too large for another node");
+                tracing::warn!(target: "bosh", bytes = response.body.len(), "response is too large to forward to a peer");
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
             }
             if let Some(cluster) = self.cluster() {
                 let to = Targets::These(vec![from]);
-                // If it does not arrive, the client asks again, and gets it from the session.
+                // If the response is lost, the client retries and the session resends it.
                 cluster.call(to, &Response { id, response }, Some(TIMEOUT)).await;
             }
         }
         self.handling.lock().remove(&(from, id));
     }
 
+    /// Forwards a request to `node` and waits for the response. Returns `None` if the node is known to be gone.
     async fn ask(&self, node: NodeId, body: Bytes) -> Option<BoshResponse> {
         let Some(cluster) = self.cluster() else {
             return Some(BoshResponse::try_again());
@@ -134,12 +137,13 @@ impl BoshForwarding {
         let (client, response) = oneshot::channel();
         self.waiting.lock().insert(id, client);
         let _waiting = Waiting { forwarding: self, id };
+
         let to = Targets::These(vec![node]);
         let asked = cluster.call(to, &Request { id, body }, Some(TIMEOUT)).await;
         if matches!(asked.first(), Some((_, Ok(())))) {
             let mut status = cluster.watch();
             let lost = async move {
-                // An error means that this server stops.
+                // An error means that this node is shutting down.
                 let _ = status.wait_for(|status| !is_member(status, node)).await;
             };
             tokio::select! {
@@ -151,12 +155,13 @@ impl BoshForwarding {
     }
 }
 
-/// Whether this node and another one are members of the cluster.
+/// Returns whether both this node and `node` are cluster members.
 fn is_member(status: &ClusterStatus, node: NodeId) -> bool {
     status.member_status == MemberStatus::Member && status.members.iter().any(|member| member.node == node)
 }
 
-/// Whether a node is gone, and its sessions with it. A node that joins, leaves or is cut off cannot know that.
+/// Returns whether `node` and its sessions are known to be gone. This cannot be determined while the local node is
+/// joining, leaving or partitioned.
 fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
     matches!(status.member_status, MemberStatus::Member | MemberStatus::Alone) && !is_member(status, node)
 }

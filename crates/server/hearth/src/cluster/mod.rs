@@ -1,10 +1,4 @@
-//! Administrative and BOSH requests between nodes. The crate `assembly` connects the cluster to the router.
-//!
-//! | to find | look in |
-//! |---|---|
-//! | requests for BOSH sessions of other nodes | `bosh` |
-//! | cluster operations for administrators, on this and other nodes | `operations`, `requests`, `drain` |
-//! | start options of the cluster | `options` |
+//! Administrative and BOSH RPCs between nodes. The `assembly` crate connects the cluster to the router.
 
 mod bosh;
 mod drain;

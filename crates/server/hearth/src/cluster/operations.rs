@@ -1,4 +1,4 @@
-//! Cluster operations for administrators: status, and requests to other nodes.
+//! Administrative cluster operations: reports the local node's status and sends RPCs to peers.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -26,14 +26,14 @@ use super::{
 };
 use crate::waits::Waits;
 
-/// Timeout for short operations. A node answers a drain request at once, before it drains.
+/// Timeout for short operations. This covers drain requests, which a node acknowledges before it starts draining.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for data on a console page.
+/// Timeout for queries that block the rendering of a console page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for announcements: many sessions get them in small batches.
+/// Timeout for announcements, which are delivered to a potentially large number of sessions in small batches.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Implements [`ClusterLive`] for this server.
+/// Implements [`ClusterLive`] for a running node.
 pub(crate) struct LocalCluster {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) host: Arc<ClusterHost>,
@@ -114,7 +114,7 @@ impl ClusterLive for LocalCluster {
         Box::pin(async move {
             let cleared = self.caches.clear(&cache).await.map_err(|error| error.text())?;
             if cache == tables::FAILED_LOGINS.name {
-                // Each node also has its own counts.
+                // Each node also keeps local counters.
                 for (_, forgotten) in self.ask(None, &ForgetFailures(None), TIMEOUT).await {
                     forgotten?;
                 }
@@ -158,7 +158,7 @@ impl ClusterLive for LocalCluster {
     }
 
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>> {
-        // A file may be long.
+        // Reading a large log file takes longer.
         let timeout = if filter.is_file { TIMEOUT } else { PAGE_TIMEOUT };
         Box::pin(async move { self.ask_one(node, &AskLog(filter), timeout).await })
     }
@@ -180,7 +180,7 @@ impl ClusterLive for LocalCluster {
         let mut here = self.cluster.watch();
         here.mark_unchanged();
         Box::pin(async move {
-            // The sender is gone: the server is stopping, and nothing changes any more.
+            // A dropped sender means that the node is shutting down, so no further change will arrive.
             if here.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }

@@ -1,4 +1,4 @@
-//! Start options of the cluster.
+//! Startup options for the cluster engine.
 
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
 
@@ -22,14 +22,15 @@ pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Opt
     })
 }
 
-/// Local address of the route to the database. Other nodes can probably reach this one there, because they use the same
-/// database. Nothing is sent.
+/// Returns the local IP address that routes to the database, without sending any packets.
+///
+/// Peers use the same database, so they can probably reach this node at that IP address.
 fn local_address_to(addresses: &[String]) -> IpAddr {
     const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let resolved = addresses
         .iter()
         .filter_map(|address| address.to_socket_addrs().ok()?.next());
-    // One of several hosts may be this machine.
+    // With several database hosts, prefer one that is not on this machine.
     let Some(database) = resolved.min_by_key(|address| address.ip().is_loopback()) else {
         return LOOPBACK;
     };

@@ -1,4 +1,4 @@
-//! Requests that a node handles for administrators on other nodes.
+//! Administrative RPCs between nodes, and their handlers.
 
 use std::sync::Arc;
 
@@ -31,21 +31,21 @@ base::rpc::requests! {
     "hearth.backup-part": AskBackupPart => Option<Vec<u8>>;
 }
 
-/// Returns the statistics of the node's caches.
+/// Requests the node's cache statistics.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskCaches;
 
-/// Returns the sessions of the node.
+/// Requests the node's sessions that match a filter.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskSessions(pub(super) SessionFilter);
 
-/// Returns the present metrics of the node, and the recent ones on request.
+/// Requests the node's current metrics, plus recent samples if `is_recent` is set.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskReport {
     pub(super) is_recent: bool,
 }
 
-/// Returns entries of one of the node's caches.
+/// Requests a page of entries from a cache.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskEntries(pub(super) EntriesFilter);
 
@@ -53,7 +53,7 @@ pub(super) struct AskEntries(pub(super) EntriesFilter);
 #[derive(Serialize, Deserialize)]
 pub(super) struct Announce(pub(super) Announcement);
 
-/// Inspects a session of the node; `None` if it has no such session.
+/// Inspects a session. The response is `None` if the session is not on this node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Inspect(pub(super) Inspection);
 
@@ -61,7 +61,6 @@ pub(super) struct Inspect(pub(super) Inspection);
 #[derive(Serialize, Deserialize)]
 pub(super) struct Certify(pub(super) CertificateAction);
 
-/// Registers the certificate handler.
 pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateManager) {
     let manager = manager.clone();
     handlers.register(move |_, Certify(params)| {
@@ -70,29 +69,27 @@ pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateMa
     });
 }
 
-/// Returns log lines of the node.
+/// Requests a page of the node's log.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskLog(pub(super) LogFilter);
 
-/// Changes the log level of one part of the node for a while.
+/// Temporarily overrides a module's log level.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SwitchLevel(pub(super) LogLevelChange);
 
-/// Returns the jobs of the node.
+/// Requests the status of the node's scheduled jobs.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskJobs;
 
-/// Registers the handler for jobs.
 pub(crate) fn register_jobs(handlers: &Handlers, jobs: Runner) {
     handlers
         .register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
 }
 
-/// Returns a part of a backup; `None` if the node does not have its file.
+/// Requests a chunk of a backup. The response is `None` if the node does not have the file.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskBackupPart(pub(super) BackupPart);
 
-/// Registers the handler for backups.
 pub(crate) fn register_backups(handlers: &Handlers, storage: storage::Storage) {
     handlers.register(move |_, AskBackupPart(part)| {
         let storage = storage.clone();
@@ -100,12 +97,12 @@ pub(crate) fn register_backups(handlers: &Handlers, storage: storage::Storage) {
     });
 }
 
-/// Error of a node whose router is gone already.
+/// Returns the error for a request that arrives after the router was dropped.
 fn stopping() -> Text {
-    text!("it is stopping")
+    text!("the node is shutting down")
 }
 
-/// Registers all other handlers.
+/// Registers the handlers for logs, metrics, sessions and caches.
 pub(super) fn register(
     handlers: &Handlers,
     router: &Arc<Router>,
@@ -120,15 +117,17 @@ pub(super) fn register(
             if !filter.is_file {
                 return logs.page(&filter);
             }
-            // Blocking: reads a file.
+            // File I/O blocks.
             let page = tokio::task::spawn_blocking(move || logs.page(&filter));
-            page.await.map_err(|_| text!("reading the log file failed"))?
+            page.await.map_err(|_| text!("failed to read the log file"))?
         }
     });
     let logs = Arc::clone(logs);
     handlers.register(move |_, SwitchLevel(params)| std::future::ready(logs.switch(&params)));
+
     let node_metrics = Arc::clone(node_metrics);
     handlers.register(move |_, AskReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
+
     let weak_router = Arc::downgrade(router);
     handlers.register(move |_, Announce(announcement)| {
         let router = weak_router.upgrade();
@@ -142,17 +141,19 @@ pub(super) fn register(
         let router = weak_router.upgrade().ok_or_else(stopping);
         std::future::ready(router.map(|router| ops::sessions::inspect_here(&router, &inspection)))
     });
+
     let all_caches = caches.clone();
     handlers.register(move |_, AskEntries(filter)| {
         let caches = all_caches.clone();
         async move {
-            // Blocking: reads all entries of the cache.
+            // The search scans the whole cache, so keep it off the async workers.
             let page = tokio::task::spawn_blocking(move || entries(&caches, filter));
-            page.await.map_err(|_| text!("reading the cache failed"))
+            page.await.map_err(|_| text!("failed to read the cache"))
         }
     });
     let caches = caches.clone();
     handlers.register(move |_, _: AskCaches| std::future::ready(Ok(cache_infos(&caches))));
+
     let weak_router = Arc::downgrade(router);
     handlers.register(move |_, AskSessions(filter)| {
         let answer = weak_router
@@ -162,7 +163,7 @@ pub(super) fn register(
     });
 }
 
-/// Statistics of this server's caches.
+/// Returns this node's cache statistics.
 pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
     let infos = caches.info().into_iter();
     infos

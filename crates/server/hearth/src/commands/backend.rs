@@ -1,4 +1,5 @@
-//! Finds the REST API for a command: of the running server, or in this process over the database if no server runs.
+//! Connects a command to the REST API, either on the running server or, if the server is stopped, in-process on top of
+//! the database.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,22 +29,23 @@ use crate::{
     wiring,
 };
 
-/// What answers the requests of a command.
+/// The process that serves a command's API requests.
 pub(crate) enum Backend {
     /// The running server.
     Running,
-    /// A process that works on the database as the owner of the data directory.
+    /// A child process that opens the database as the data directory's owner.
     Owner(OwnerProcess),
-    /// This process. The lock prevents a server from starting meanwhile.
+    /// The current process. The lock keeps a server from starting until the command finishes.
     Database { storage: Storage, _lock: DataDirLock },
 }
 
-/// Timeout for a starting server until it listens on its control socket.
+/// Maximum time to wait for a starting server to open its control socket.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Backend {
-    /// Connects to the running server, or opens the database if none runs. With `may_create`, it need not exist.
+    /// Connects to the running server, or opens the database if the server is stopped. A missing database is an error
+    /// unless `may_create` is set.
     pub(crate) async fn find(configuration: &Configuration, may_create: bool) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let data_dir = DataDir::new(&config.data_dir);
@@ -51,6 +53,7 @@ impl Backend {
             bail!(no_database(config));
         }
         data_dir.create()?;
+
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             if data_dir.other_owner().is_some() {
@@ -69,7 +72,7 @@ impl Backend {
             }
             if tokio::time::Instant::now() >= deadline {
                 let holder = data_dir.holder().unwrap_or_default();
-                bail!("a server holds the data directory, but does not answer: {holder}");
+                bail!("the data directory is locked by a server that is not responding: {holder}");
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -82,7 +85,8 @@ impl Backend {
     ) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let options = config.storage_options();
-        // Only the server creates a database: this command may have been started with the wrong settings.
+        // Do not create a database by default, since a missing one may mean that the command has the wrong
+        // configuration.
         if config.database.missing_file().is_some()
             || diagnostics::opened(&options, Storage::inspect(&options).await)
                 .await?
@@ -92,6 +96,7 @@ impl Backend {
             ensure!(may_create, no_database(config));
             eprintln!("hearth: creating the database {}", database_name(config));
         }
+
         let storage = diagnostics::opened(&options, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         let domains = wiring::enabled_domains(&hosts);
@@ -131,14 +136,15 @@ impl Backend {
             settings: &settings,
             config,
         });
-        // No client disconnects here: this process waits for each response.
+
+        // Nothing needs to wait on this tracker, because the in-process client awaits every response.
         let changes = TaskTracker::new();
         let api = LocalApi::new(Arc::new(services), &changes);
         let connection = Connection::Database(api, local(Uid::effective()));
         Ok((connection, Self::Database { storage, _lock: lock }))
     }
 
-    /// Closes the backend, after its connection. All changes are then on disk.
+    /// Closes the backend and flushes all changes to disk. Drop the connection first.
     pub(crate) async fn close(self) -> anyhow::Result<()> {
         match self {
             Self::Running => Ok(()),
@@ -148,12 +154,12 @@ impl Backend {
     }
 }
 
-/// Explains why a command has no database to work on, and what to do.
+/// Returns the error message for a missing or uninitialized database.
 fn no_database(config: &Config) -> String {
     let database = database_name(config);
     format!(
-        "no server has run with the database {database} yet: start one with `hearth run`, or name the configuration \
-         file of your server with --config FILE, or its data directory with --data-dir DIRECTORY"
+        "the database {database} has not been initialized: start the server with `hearth run`, or select an \
+         existing installation with --config FILE or --data-dir DIRECTORY"
     )
 }
 

@@ -1,4 +1,4 @@
-//! `hearth calls`
+//! `hearth calls`: configures coturn as the STUN/TURN relay and advertises it to clients.
 
 use std::{
     env, io,
@@ -21,41 +21,41 @@ use crate::config::{Configuration, DataDir};
 
 const SECRET: &str = "external_services.secret";
 const SERVERS: &str = "external_services.servers";
-/// Environment variable that marks the process which reads the secret. It is not a setting, so it does not begin with
-/// `HEARTH_`.
+/// Environment variable that marks the child process spawned by `read_secret`. The leading underscore keeps it from
+/// being parsed as a configuration key.
 const SECRET_READER: &str = "_HEARTH_SECRET_READER";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CallsCommand {
-    /// Configure coturn as the relay for calls, start it, and tell the clients about it.
+    /// Configure and start coturn as the relay for calls, and advertise it to clients.
     ///
-    /// The secret stays the same when you repeat the command. In a cluster, run it on each machine that is to have a
-    /// relay, each time with the name of that machine.
+    /// Running the command again keeps the existing secret. In a cluster, run it on every machine that should host a
+    /// relay, passing that machine's hostname.
     Setup(Setup),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Setup {
-    /// Name or IP address at which clients reach coturn. Default: where they reach the first public host.
+    /// Hostname or IP address that clients use to reach coturn. Default: the one they use for the first public host.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Public IP address of coturn's machine, or of the router in front of it. Default: the address of the name.
+    /// Public IP address of the coturn machine or its NAT router. Default: resolved from the name.
     #[arg(long, value_name = "ADDRESS")]
     public_address: Option<IpAddr>,
-    /// Behind NAT: the IP address to which the router forwards the ports. Default: that of this machine.
+    /// IP address that the NAT router forwards the ports to. Default: this machine's IP address.
     #[arg(long, value_name = "ADDRESS")]
     local_address: Option<IpAddr>,
-    /// Port for clients, UDP and TCP.
+    /// UDP and TCP port that clients connect to.
     #[arg(long, default_value_t = 3478, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// UDP ports for relayed calls. A call needs two, and more while it begins.
-    // Above the ports that Linux gives to other programs, so that the firewall opens none of theirs.
+    /// UDP port range for relayed calls. Each call uses two ports, and more during call setup.
+    // Above Linux's ephemeral port range, so that the firewall rule does not expose other processes.
     #[arg(long, value_name = "FIRST-LAST", default_value = "61000-61499")]
     relay_ports: PortRange,
-    /// Only write the configuration to this file, and do not start coturn. With -, print it for another machine.
+    /// Write the configuration to this file without starting coturn. Use - to print it for another machine.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Replace a configuration of coturn that somebody else has written. A copy of it is kept.
+    /// Overwrite a coturn configuration that Hearth did not generate. A backup copy is kept.
     #[arg(long)]
     replace: bool,
 }
@@ -69,10 +69,11 @@ pub(crate) async fn run(command: CallsCommand, client: &mut Client) -> Result<()
     let state = match &file {
         Some(file) => setup.install(file, &configuration, &machine).await?,
         None => {
-            io::Write::write_all(&mut io::stdout(), configuration.as_bytes()).context("nothing can be printed")?;
-            "Give this configuration to coturn, and restart it.".to_owned()
+            io::Write::write_all(&mut io::stdout(), configuration.as_bytes()).context("failed to write to standard output")?;
+            "Install this configuration and restart coturn.".to_owned()
         }
     };
+
     let servers = announce(&relay, file.as_ref().and_then(ConfigFile::name), client).await?;
     let report = format!("{state}\n{}", next_steps(&relay));
     let Some(file) = file else {
@@ -91,7 +92,7 @@ pub(crate) async fn run(command: CallsCommand, client: &mut Client) -> Result<()
 }
 
 impl Setup {
-    /// The file to write; `None` if the configuration is printed.
+    /// Returns the file to write, or `None` if the configuration goes to standard output.
     fn file(&self) -> anyhow::Result<Option<ConfigFile>> {
         let path = match &self.output {
             Some(path) if path == Path::new("-") => return Ok(None),
@@ -101,8 +102,8 @@ impl Setup {
         let file = ConfigFile::read(&path)?;
         ensure!(
             self.replace || !file.is_foreign(),
-            "{} has settings that somebody else has written: add --replace to replace them, or print the new ones \
-             with --output -",
+            "{} was not generated by Hearth: pass --replace to overwrite it, or print the new configuration with \
+             --output -",
             file.path().display()
         );
         Ok(Some(file))
@@ -116,8 +117,8 @@ impl Setup {
         let name = name
             .or(self.public_address.map(|address| address.to_string()))
             .ok_or_else(|| {
-                let why = "no host has a public domain: add one, or say with --name where clients reach this machine";
-                Failure::Usage(why.to_owned())
+                let message = "no host has a public domain: add one, or pass this machine's public hostname with --name";
+                Failure::Usage(message.to_owned())
             })?;
         let name = coturn::ascii_name(&name)
             .ok_or_else(|| Failure::Usage(format!("{name:?} is neither a domain name nor an IP address")))?;
@@ -137,7 +138,8 @@ impl Setup {
         (self.relay_ports.first..=self.relay_ports.last).contains(&self.port)
     }
 
-    /// Writes the file, and makes coturn use it. Returns what was done, and what is left to do.
+    /// Writes the file and, where possible, starts or restarts coturn. Returns a summary that includes any remaining
+    /// manual step.
     async fn install(&self, file: &ConfigFile, configuration: &str, machine: &Machine) -> anyhow::Result<String> {
         let is_changed = file.write(configuration)?;
         let path = file.path().display();
@@ -146,31 +148,31 @@ impl Setup {
             false => format!("{path} is up to date."),
         };
         let started = if machine.has_container() {
-            "The container of coturn uses it within seconds."
+            "The coturn container will load it within a few seconds."
         } else if self.output.is_none() && Path::new("/run/systemd/system").exists() {
             systemctl("enable").await?;
-            // A restart ends all relayed calls.
+            // Restart only if necessary, because a restart drops all relayed calls.
             systemctl(if is_changed { "restart" } else { "start" }).await?;
-            "The service coturn uses it."
+            "The coturn service is using it."
         } else {
-            "Start coturn with this file, or restart it."
+            "Start or restart coturn with this file."
         };
         Ok(format!("{written} {started}"))
     }
 }
 
 async fn systemctl(verb: &str) -> anyhow::Result<()> {
-    let done = Command::new("systemctl").args([verb, "coturn.service"]).output().await;
-    let done = done.context("systemctl cannot be started")?;
+    let output = Command::new("systemctl").args([verb, "coturn.service"]).output().await;
+    let output = output.context("failed to run systemctl")?;
     ensure!(
-        done.status.success(),
-        "systemctl {verb} coturn has failed; journalctl -u coturn may say why: {}",
-        String::from_utf8_lossy(&done.stderr).trim()
+        output.status.success(),
+        "systemctl {verb} coturn failed (see journalctl -u coturn): {}",
+        String::from_utf8_lossy(&output.stderr).trim()
     );
     Ok(())
 }
 
-/// The secret of all relays. Creates it if there is none.
+/// Returns the secret shared by all relays, generating it on first use.
 async fn secret(client: &mut Client) -> Result<String, Failure> {
     let property = client
         .call(&ShowProperty {
@@ -189,8 +191,10 @@ async fn secret(client: &mut Client) -> Result<String, Failure> {
     Ok(secret)
 }
 
-/// The REST API never returns secrets, so a second process reads the database. It does so as the owner of the data
-/// directory, while this one stays root for coturn's file.
+/// Reads the secret from the database, since the REST API never returns secrets.
+///
+/// A child process does the read as the data directory's owner, so this process can stay root and write coturn's
+/// configuration.
 async fn read_secret() -> anyhow::Result<String> {
     let mut reader = Command::new(env::current_exe()?);
     let read = reader
@@ -198,28 +202,28 @@ async fn read_secret() -> anyhow::Result<String> {
         .env(SECRET_READER, "1")
         .output()
         .await?;
-    ensure!(read.status.success(), "{SECRET} cannot be read: hearth check says why");
+    ensure!(read.status.success(), "failed to read {SECRET}: run hearth check for details");
     let secret = String::from_utf8(read.stdout)?;
-    // A line break would let the server's user write other settings into coturn's file.
+    // A newline would let the server's system user inject directives into coturn's configuration.
     ensure!(
         secret.bytes().all(|byte| byte.is_ascii_graphic()),
-        "{SECRET} has characters that are not allowed: set it again"
+        "{SECRET} contains invalid characters: set a new value"
     );
     Ok(secret)
 }
 
-/// Whether this is the process that reads the secret.
+/// Returns whether this process was spawned by `read_secret`.
 pub(super) fn is_secret_reader() -> bool {
     env::var_os(SECRET_READER).is_some()
 }
 
-/// Runs in that process: prints the secret, or nothing if there is none.
+/// Prints the secret, or nothing if it is unset. This is the entry point of the `read_secret` child process.
 pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Failure> {
     DataDir::new(&configuration.config.data_dir)
         .become_owner()
         .map_err(anyhow::Error::from)?;
     let settings = diagnostics::stored_settings(&crate::deployment::describe(configuration)).await;
-    let settings = settings.context("the database cannot be read")?;
+    let settings = settings.context("failed to read the database")?;
     print!(
         "{}",
         settings
@@ -231,8 +235,9 @@ pub(super) async fn print_secret(configuration: &Configuration) -> Result<(), Fa
     Ok(())
 }
 
-/// Puts the relay into the list for clients, in place of its earlier entries. Those of other machines stay, and so do
-/// those with TLS, which only the operator adds. Returns the list.
+/// Adds the relay to the service list advertised to clients, replacing its previous entries, and returns the list.
+///
+/// Entries for other machines are preserved, as are TLS entries, which are only ever added by hand.
 async fn announce(relay: &Relay, former_name: Option<&str>, client: &mut Client) -> Result<Vec<String>, Failure> {
     let property = client
         .call(&ShowProperty {
@@ -259,6 +264,7 @@ async fn announce(relay: &Relay, former_name: Option<&str>, client: &mut Client)
         port: relay.port,
         transport,
     });
+
     let mut servers = before.clone();
     servers.retain(|server| !server.parse().is_ok_and(is_replaced));
     servers.extend(entries.iter().map(ToString::to_string));
@@ -278,11 +284,11 @@ fn next_steps(relay: &Relay) -> String {
     let (public, local) = (relay.addresses.public, relay.addresses.local);
     let router = match public == local {
         true => String::new(),
-        false => format!(", and let the router forward them to {local}"),
+        false => format!(", and forward them on the router to {local}"),
     };
     format!(
-        "Clients get the relay {name} at their next login. Its public address is {public}.\n\
+        "Clients will discover the relay {name} at their next login. Its public IP address is {public}.\n\
          Open these ports in the firewall{router}:\n    {port} for UDP and TCP\n    {ports} for UDP\n\
-         Then try the relay: hearth check"
+         Then test the relay: hearth check"
     )
 }

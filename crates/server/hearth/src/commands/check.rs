@@ -41,7 +41,7 @@ pub(super) async fn run(configuration: &Configuration, output: Output) -> Result
     }
 }
 
-/// Reports an invalid configuration. Nothing else can be checked then.
+/// Reports an invalid configuration, which prevents all other checks from running.
 pub(super) fn invalid_configuration(problems: &Problems, output: Output) -> Failure {
     let finding = |problem| {
         Finding::error(
@@ -51,11 +51,11 @@ pub(super) fn invalid_configuration(problems: &Problems, output: Output) -> Fail
         )
     };
     print(&problems.0.iter().map(finding).collect::<Vec<_>>(), output);
-    Failure::Usage("the configuration cannot be used".to_owned())
+    Failure::Usage("invalid configuration".to_owned())
 }
 
 fn print(findings: &[Finding], output: Output) {
-    // Only a printout with a failure fails.
+    // `print` only fails if the printout carries a failure, and this one never does.
     let _ = output.print(&findings, printout(findings));
 }
 
@@ -95,7 +95,7 @@ fn configured(configuration: &Configuration) -> Vec<Finding> {
     findings
 }
 
-/// The running server, with its cluster status.
+/// Collects process, cluster and authentication backend status. Returns `None` if the server is unreachable.
 async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
     let client = client?;
     let server = client.call(&ShowServer {}).await.ok()?;
@@ -132,7 +132,7 @@ async fn test_source(server: &mut Client, Source { host, name, .. }: Source) -> 
     };
     let problem = match server.call(&request).await {
         Ok(report) => report.problems.into_iter().next(),
-        Err(Failure::Operation(why) | Failure::Usage(why)) => Some(Text::untranslated(why)),
+        Err(Failure::Operation(reason) | Failure::Usage(reason)) => Some(Text::untranslated(reason)),
     };
     diagnostics::source_finding(&host, &name, problem)
 }

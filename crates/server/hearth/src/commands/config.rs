@@ -1,4 +1,4 @@
-//! `hearth config`
+//! `hearth config`: prints a sample or the effective configuration.
 
 use clap::Subcommand;
 
@@ -9,9 +9,9 @@ use crate::config::{ShownKey, sample, show};
 
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Print a sample configuration file: every key with its description and its default.
+    /// Print a sample configuration file that lists every key with its description and default.
     Sample,
-    /// Print every effective value and where it came from; secrets are masked.
+    /// Print every effective value and where it was set. Secrets are redacted.
     Show,
 }
 

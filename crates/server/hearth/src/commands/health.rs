@@ -1,4 +1,4 @@
-//! `hearth health`: the health check for containers, which have no other program. It never opens the database.
+//! `hearth health`: a health check for container images that ship no other binary. It never opens the database.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use serde_json::json;
 
 use crate::config::{Config, DataDir, absolute};
 
-/// Timeout for the answer. A starting server accepts the connection, but answers only when it has started.
+/// Response timeout. During startup, the server accepts the connection but does not respond yet.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(config: &Config, output: Output) -> Result<(), Failure> {
     let Some(connection) = cli::Connection::to_server(&DataDir::new(&config.data_dir).control_socket()).await else {
         let directory = absolute(&config.data_dir);
         return Err(anyhow!(
-            "not ready: no server answers in the data directory {}",
+            "not ready: no server is responding for the data directory {}",
             directory.display()
         )
         .into());
@@ -24,7 +24,7 @@ pub(crate) async fn run(config: &Config, output: Output) -> Result<(), Failure> 
     let mut client = Client::new(connection, output);
     let answer = tokio::time::timeout(TIMEOUT, client.call(&ShowServer {})).await;
     let server =
-        answer.map_err(|_| anyhow!("not ready: the server has not answered for {} s", TIMEOUT.as_secs()))??;
+        answer.map_err(|_| anyhow!("not ready: the server did not respond within {} s", TIMEOUT.as_secs()))??;
     if server.not_ready.is_empty() {
         return output.print(&json!({ "status": "ready" }), "ready");
     }

@@ -1,42 +1,41 @@
-//! `hearth --help`: the commands in groups, on one screen.
+//! `hearth --help`: lists the commands by topic so that they fit on one screen.
 
 use std::fmt::Write as _;
 
-/// The groups, each with its commands. A command that is missing here comes last.
+/// Group titles and their space-separated commands. Unlisted commands appear last, under "More".
 const GROUPS: &[(&str, &str)] = &[
-    ("Start", "run config property host certificate clock"),
-    ("Watch", "status check self-test health warning log audit job trace"),
+    ("Setup", "run config property host certificate clock"),
+    ("Monitoring", "status check self-test health warning log audit job trace"),
     ("Accounts", "account group invite registration auth-backend session"),
     ("Administrators", "admin token"),
     ("Chat", "room message announce archive compliance file pubsub"),
     ("Spam and abuse", "report sender stranger blocklist rule lockout"),
     ("Connections", "cluster s2s component calls mail"),
-    ("Other programs", "webhook feed hook"),
-    ("Backup and move", "backup restore import"),
+    ("Integrations", "webhook feed hook"),
+    ("Backup, import", "backup restore import"),
     ("Shell", "commands completions man-pages help"),
 ];
 
-/// The text after the groups.
 const FOOTER: &str = "
 Options:
-  --config <FILE>  The configuration file [env: HEARTH_CONFIG]
+  --config <FILE>  Configuration file [env: HEARTH_CONFIG]
   --json           Print JSON
   -V, --version    Print the version
 
 More help:
-  hearth commands        One line about each command
-  hearth COMMAND --help  Its verbs, arguments and options
-  hearth run --help      The flags of the configuration, such as --data-dir
+  hearth commands        One-line summary of each command
+  hearth COMMAND --help  Subcommands, arguments and options
+  hearth run --help      Configuration flags, such as --data-dir
 
-Without a command, hearth runs the server. With one host, short names are
-enough: hearth account show alice";
+Without a command, hearth runs the server. With a single host, you can omit
+the domain: hearth account show alice";
 
-/// The names of all commands in their order, separated by spaces.
+/// Returns all command names in display order, separated by spaces.
 pub(super) fn order() -> String {
     GROUPS.iter().map(|(_, names)| *names).collect::<Vec<_>>().join(" ")
 }
 
-/// Replaces the help of the program. That of its commands, and the pages for `man`, stay as they are.
+/// Replaces the top-level help template. Subcommand help and man pages are unaffected.
 pub(super) fn in_groups(program: clap::Command) -> clap::Command {
     let order = order();
     let others = program.get_subcommands().map(clap::Command::get_name);

@@ -1,5 +1,7 @@
-//! The commands that need the configuration or the data directory themselves. The crate `cli` has all others: `backend`
-//! connects them with the server, or with the database.
+//! Argument parsing, and the commands that need direct access to the configuration or the data directory.
+//!
+//! All other commands live in the `cli` crate. The `backend` module connects them to the running server or the
+//! database.
 
 mod aliases;
 mod backend;
@@ -33,7 +35,7 @@ use crate::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags,
 #[derive(Debug, Parser)]
 #[command(name = "hearth", version, max_term_width = 100)]
 pub(crate) struct Options {
-    /// The configuration file [default: /etc/hearth/hearth.toml for an installed program, else hearth.toml].
+    /// Configuration file [default: /etc/hearth/hearth.toml for an installed binary, otherwise hearth.toml].
     #[arg(long, global = true, value_name = "FILE", env = CONFIG_VARIABLE)]
     config: Option<PathBuf>,
     /// Print JSON.
@@ -47,44 +49,44 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     /// Run the server.
     Run(RunOptions),
-    /// Check configuration, database, certificates, ports, DNS, calls, XEP support and limits, and say what to do.
+    /// Check the configuration, database, certificates, ports, DNS, calls, XEP support and limits, and suggest fixes.
     Check,
-    /// Ask the running server whether it is ready for clients. The exit status is 0 if it is, and 1 if not.
+    /// Check whether the running server is ready for clients. Exits with status 0 if ready and 1 otherwise.
     Health,
     /// Show the configuration.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Audio and video calls: set up coturn, which relays them.
+    /// Set up coturn as the STUN/TURN relay for audio and video calls.
     #[command(subcommand)]
     Calls(CallsCommand),
-    /// Restore a backup while no server runs, also to another kind of database.
+    /// Restore a backup, optionally into a different database type. The server must be stopped.
     Restore(RestoreOptions),
-    /// List all commands, each with one line about it.
+    /// List all commands with a one-line summary.
     Commands,
-    /// Print a script with which a shell completes these commands.
+    /// Print a shell completion script.
     Completions {
-        /// The shell that reads the script.
+        /// Shell to generate completions for.
         shell: clap_complete::Shell,
     },
-    /// Write the pages for `man`: one for the program, and one for each command.
+    /// Generate man pages for hearth and each of its commands.
     ManPages {
-        /// Directory for the pages, such as /usr/local/share/man/man1.
+        /// Output directory, such as /usr/local/share/man/man1.
         directory: PathBuf,
     },
-    /// A command of the crate `cli`.
+    /// A command implemented by the `cli` crate.
     #[command(skip)]
     Other(ArgMatches),
 }
 
-/// Options of `hearth run`.
+/// Options for `hearth run`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RunOptions {
-    /// Write all listening addresses to this file, as JSON, once the server is ready.
+    /// Write the bound socket addresses to this file as JSON once the server is ready.
     #[arg(long, value_name = "FILE")]
     pub(crate) ready_file: Option<PathBuf>,
 }
 
-/// The parsed command line, with the sources of the configuration.
+/// The parsed command line and the configuration sources it selects.
 pub(crate) struct Invocation {
     pub(crate) options: Options,
     pub(crate) sources: Sources,
@@ -123,14 +125,14 @@ impl Invocation {
     }
 }
 
-/// All commands of the program, without the flags of the configuration.
+/// Builds the full command tree, without the configuration flags.
 fn program() -> clap::Command {
     let own = Command::augment_subcommands(clap::Command::new("hearth"));
     let all = own.get_subcommands().cloned().chain(Commands::default().first_words());
     Options::command().subcommands(Commands::in_order(all.collect(), &help::order()))
 }
 
-/// The program as it parses its arguments.
+/// Builds the argument parser: the command tree plus configuration flags, aliases and grouped help.
 fn parser() -> clap::Command {
     help::in_groups(aliases::register(add_flags(program()), ""))
 }
@@ -147,6 +149,7 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
         Command::ManPages { directory } => return shell::man_pages(&directory),
         _ => {}
     }
+
     let configuration = match invocation.sources.load(&crate::properties::catalogue()) {
         Err(problems) if matches!(command, Command::Check) => {
             return Err(check::invalid_configuration(&problems, output));
@@ -154,16 +157,16 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
         Err(problems) => return Err(Failure::Usage(problems.to_string())),
         Ok(configuration) => configuration,
     };
-    let logs = Logs::start("human", "warn").context("logging cannot be started")?;
+    let logs = Logs::start("human", "warn").context("failed to initialize logging")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("the runtime cannot be started")?;
+    let runtime = runtime.context("failed to start the async runtime")?;
     let done = runtime.block_on(run_configured(command, &configuration, output));
     logs.flush();
     done
 }
 
 async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
-    // An import may come before the first start of the server.
+    // An import can run before the server has ever started.
     let may_create = matches!(&command, Command::Other(arguments) if arguments.subcommand_name() == Some("import"));
     if owner_process::is_current() {
         return owner_process::serve(configuration, may_create).await.map_err(failure);
@@ -173,7 +176,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     }
     match &command {
         Command::Check => {
-            // The check has to see what the server's user sees.
+            // Run the checks with the same permissions as the server.
             DataDir::new(&configuration.config.data_dir)
                 .become_owner()
                 .map_err(anyhow::Error::from)?;
@@ -183,6 +186,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
         Command::Restore(options) => return restore::run(options, configuration, output).await,
         _ => {}
     }
+
     let (connection, backend) = Backend::find(configuration, may_create).await.map_err(failure)?;
     let mut client = cli::Client::new(connection, output);
     let done = match command {
@@ -198,15 +202,15 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     done.and(closed.map_err(failure))
 }
 
-/// The failure for an error that may be about the schema of the database.
-#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+/// Converts an error to a `Failure`, treating permanent schema errors as usage errors.
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
 pub(crate) fn failure(error: anyhow::Error) -> Failure {
     let text = format!("{error:#}");
     match error.downcast_ref() {
         None | Some(SchemaError::OldServerRuns { .. } | SchemaError::NeedsOfflineUpgrade { .. }) => {
             Failure::Operation(text)
         }
-        // Another try does not help, so systemd must not restart the server.
+        // Retrying cannot help, so use the exit status that stops systemd from restarting the server.
         Some(_) => Failure::Usage(text),
     }
 }

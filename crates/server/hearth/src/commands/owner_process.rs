@@ -1,8 +1,9 @@
-//! Commands of root while the server of another user is stopped, as with `sudo hearth …`.
+//! Privilege separation for commands run as root (`sudo hearth …`) while the server is stopped and its data directory
+//! belongs to another user.
 //!
-//! The command stays root, for the files that its arguments name. A second process opens the database as the owner of
-//! the data directory, so that new files there belong to that user. It answers on its standard input, which is a
-//! socket, as a server does on its control socket.
+//! The command stays root so that it can access the files named in its arguments. A child process opens the database as
+//! the data directory's owner, so that any new files belong to that user. The child's standard input is a socket, on
+//! which it serves the same protocol as the control socket.
 
 use std::{
     env, io,
@@ -26,21 +27,22 @@ use crate::{
     control,
 };
 
-/// Environment variable that marks the second process. It is not a setting, so it does not begin with `HEARTH_`.
+/// Environment variable that marks the child process. The leading underscore keeps it from being parsed as a
+/// configuration key.
 const MARK: &str = "_HEARTH_OWNER_PROCESS";
-/// Byte that the second process sends when the database is open.
+/// Byte that the child sends once the database is open.
 const READY: u8 = 1;
-/// Error of the command. The second process has printed the reason before.
-const FAILED: &str = "the database could not be used as the owner of the data directory";
+/// Error reported by the parent. The child has already printed the cause.
+const FAILED: &str = "failed to access the database as the owner of the data directory";
 
-/// The second process. It ends when the connection with it is closed.
+/// Handle to the child process, which exits when its connection is closed.
 pub(crate) struct OwnerProcess(Child);
 
 impl OwnerProcess {
-    /// Starts the process, and waits until it has opened the database.
+    /// Spawns the child and waits until it has opened the database.
     pub(super) async fn start() -> anyhow::Result<(Self, UnixStream)> {
         let (mut ours, theirs) = UnixStream::pair()?;
-        // With the same arguments, it has the same configuration.
+        // Pass the same arguments so that the child loads the same configuration.
         let process = Command::new(env::current_exe()?)
             .args(env::args_os().skip(1))
             .env(MARK, "1")
@@ -55,19 +57,19 @@ impl OwnerProcess {
         Ok((process, ours))
     }
 
-    /// Waits until the process has closed the database.
+    /// Waits for the child to close the database and exit.
     pub(super) async fn wait(mut self) -> anyhow::Result<()> {
         ensure!(self.0.wait().await?.success(), FAILED);
         Ok(())
     }
 }
 
-/// Returns whether this is the second process.
+/// Returns whether the current process is the child.
 pub(super) fn is_current() -> bool {
     env::var_os(MARK).is_some()
 }
 
-/// Runs in the second process: answers the requests of the command.
+/// Serves the parent's requests. This is the child's entry point.
 pub(super) async fn serve(configuration: &Configuration, may_create: bool) -> anyhow::Result<()> {
     DataDir::new(&configuration.config.data_dir).become_owner()?;
     let mut stream = UnixStream::from_std(net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
@@ -75,7 +77,7 @@ pub(super) async fn serve(configuration: &Configuration, may_create: bool) -> an
         bail!("the server has just started: run the command again");
     };
     stream.write_u8(READY).await?;
-    // If the connection fails, the command reports that.
+    // The parent reports connection errors.
     let _ = control::serve_connection(stream, api, &CancellationToken::new()).await;
     backend.close().await
 }

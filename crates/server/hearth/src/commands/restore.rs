@@ -1,4 +1,4 @@
-//! `hearth restore`
+//! `hearth restore`: restores the database, server files and uploads from a backup.
 
 use std::path::PathBuf;
 
@@ -21,9 +21,9 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreOptions {
-    /// File that `hearth backup` has made.
+    /// Backup file created by `hearth backup`.
     file: PathBuf,
-    /// Replace all data, if the database has accounts already.
+    /// Overwrite all data if the database already contains accounts.
     #[arg(long)]
     replace: bool,
     /// Restore even if the encryption key for the backup's data is missing. Secrets stay unreadable without it.
@@ -33,14 +33,14 @@ pub(crate) struct RestoreOptions {
     confirmation: Confirmation,
 }
 
-/// Restores a backup. No server may run on the data directory, nor on the database.
+/// Restores a backup. No node may be using the data directory or the database.
 pub(super) async fn run(
     options: &RestoreOptions,
     configuration: &Configuration,
     output: Output,
 ) -> Result<(), Failure> {
     let (config, file) = (&configuration.config, options.file.display());
-    let backup = BackupFile::open(&options.file).map_err(|why| Failure::Operation(format!("{file}: {why}")))?;
+    let backup = BackupFile::open(&options.file).map_err(|error| Failure::Operation(format!("{file}: {error}")))?;
     let key = config.key_file();
     let (restored_key, next_step) = match backup.key(&key) {
         Ok(found) => (found, "You can start the server now."),
@@ -50,8 +50,8 @@ pub(super) async fn run(
         ),
         Err(why) => {
             return Err(Failure::Operation(format!(
-                "nothing was restored: {why}. Copy secret.key from a server that has this key to {}, or use \
-                 --without-key if it is lost",
+                "nothing was restored: {why}. Copy secret.key from a node that has this key to {}, or use \
+                 --without-key if the key is lost",
                 key.location()
             )));
         }
@@ -59,6 +59,7 @@ pub(super) async fn run(
     if let Some(why) = key_conflict(config.secret.key.as_deref(), restored_key.as_ref()) {
         return Err(Failure::Usage(why));
     }
+
     let made_at = backup.info().created_at;
     let made = time_text(made_at);
     let data_dir = DataDir::new(&config.data_dir);
@@ -67,18 +68,20 @@ pub(super) async fn run(
     if data_dir.lock_for_command().map_err(anyhow::Error::from)?.is_none() {
         let holder = data_dir.holder().unwrap_or_default();
         return Err(Failure::Operation(format!(
-            "a server runs here ({holder}): stop it first"
+            "the server is running ({holder}): stop it first"
         )));
     }
     let _lock = data_dir.lock_for_server().await.map_err(anyhow::Error::from)?;
     if options.replace {
         options.confirmation.require(&format!(
-            "Delete all data in the database {} and replace it with the backup of {made}?",
+            "Delete all data in the database {} and replace it with the backup from {made}?",
             mask_url(&config.database.url)
         ))?;
     }
+
     let storage_options = config.storage_options();
-    // Says where nothing answers. The restore would only report a timeout.
+    // Probe the database first for an error that names the unreachable endpoint. The restore itself would only report a
+    // timeout.
     diagnostics::opened(&storage_options, Storage::inspect(&storage_options).await)
         .await
         .map_err(failure)?;
@@ -112,20 +115,21 @@ pub(super) async fn run(
         backup.restore_files(&storage, &links.files),
     )
     .await;
+
     let mut accounts = 0;
     for host in storage.hosts().list().await.map_err(anyhow::Error::from)? {
         accounts += storage.accounts().count(host.id).await.map_err(anyhow::Error::from)?;
     }
     storage.close().await.map_err(anyhow::Error::from)?;
-    files.map_err(|why| Failure::Operation(format!("the accounts are restored, but not all uploaded files: {why}")))?;
+    files.map_err(|error| Failure::Operation(format!("restored the accounts, but not all uploaded files: {error}")))?;
     let done = json!({ "made": made_at, "accounts": accounts });
     output.print(
         &done,
-        format!("restored the backup of {made}; accounts: {accounts}. {next_step}"),
+        format!("restored the backup from {made}; accounts: {accounts}. {next_step}"),
     )
 }
 
-/// Describes an error, with the option that allows the restore.
+/// Converts a restore error to a `Failure`, suggesting `--replace` where it would help.
 fn describe(error: &BackupError) -> Failure {
     let hint = match error {
         BackupError::Database(RestoreError::NotEmpty(_)) => " (--replace deletes it)",

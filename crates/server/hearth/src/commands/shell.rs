@@ -1,4 +1,4 @@
-//! `hearth completions` and `hearth man-pages`: help for the shell, generated from the definition of the commands.
+//! `hearth completions` and `hearth man-pages`, both generated from the clap command definitions.
 
 use std::{
     fs,
@@ -14,28 +14,28 @@ use cli::Failure;
 use super::program;
 use crate::config::add_flags;
 
-/// Description in the page of the program.
+/// DESCRIPTION section of the main man page.
 const DESCRIPTION: &str = "\
-Hearth is an XMPP chat server. Without a command, the program runs the server. The commands manage it. Most of them also \
-work while it is stopped.
+Hearth is an XMPP chat server. Without a command, hearth runs the server. The commands administer the server, and most \
+of them also work while it is stopped.
 
-If Hearth is installed as a service, run the commands with sudo. Its configuration is then /etc/hearth/hearth.toml, and \
-its data is in /var/lib/hearth. The manual is in /usr/share/hearth/manual, and in the console at /manual/.";
+If Hearth is installed as a service, run the commands with sudo. The service reads /etc/hearth/hearth.toml and stores \
+its data in /var/lib/hearth. The manual is in /usr/share/hearth/manual and in the admin console at /manual/.";
 
-/// Prints the script that completes commands in this shell.
+/// Prints the completion script for `shell`.
 pub(super) fn completions(shell: Shell) -> Result<(), Failure> {
-    // Without the flags of the configuration: shells would offer all of them for every command.
+    // Omit the configuration flags, or the shell would offer all of them for every command.
     let mut command = program();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "hearth", &mut script);
-    Ok(io::stdout().write_all(&script).context("cannot print the script")?)
+    Ok(io::stdout().write_all(&script).context("failed to print the completion script")?)
 }
 
-/// Writes a manual page for the program, and one for each command.
+/// Writes the main man page and one page per command.
 pub(super) fn man_pages(directory: &Path) -> Result<(), Failure> {
     let command = add_flags(program()).long_about(DESCRIPTION);
-    // Otherwise the page would list the flags of the configuration without their help.
+    // Unhide the configuration flags' help, or the page would list them without descriptions.
     let command = command.mut_args(|argument| argument.hide_short_help(false));
     let written = fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command, directory));
-    Ok(written.with_context(|| format!("cannot write into {}", directory.display()))?)
+    Ok(written.with_context(|| format!("failed to write to {}", directory.display()))?)
 }

@@ -1,4 +1,4 @@
-//! Suggestions for unknown commands. clap's own match unrelated words, such as `sender` for `user`.
+//! Suggestions for unknown commands. clap's built-in matching proposes unrelated words, such as `sender` for `user`.
 
 use std::ffi::OsString;
 
@@ -7,7 +7,7 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-/// Groups of words with the same meaning. An unknown word suggests those of its group that exist at its level.
+/// Synonym groups. For an unknown word, the synonyms that are valid subcommands at that position are suggested.
 const SYNONYMS: &[&[&str]] = &[
     &["account", "user", "users", "adduser", "register", "passwd"],
     &["host", "domain", "domains", "vhost"],

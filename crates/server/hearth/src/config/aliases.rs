@@ -6,7 +6,7 @@ use super::{Origin, Problem, ProblemKind, environment::variable_of, layers::RawS
 
 /// Renames the deprecated entries of one layer and returns their notices.
 ///
-/// Using both names within a layer is a problem. Across layers, the usual precedence applies.
+/// Using both names within a layer is an error. Across layers, the usual precedence applies.
 pub(super) fn resolve(layer: &mut [RawSetting], problems: &mut Vec<Problem>) -> Vec<String> {
     let names: Vec<String> = layer.iter().map(|entry| entry.name.clone()).collect();
     let mut notices = Vec::new();

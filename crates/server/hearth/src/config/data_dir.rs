@@ -1,4 +1,7 @@
-//! The data directory. A file lock allows one server at a time, and is released when its process ends.
+//! The data directory and its lock.
+//!
+//! A server holds the lock exclusively, while commands that open the database directly share it. At most one server can
+//! therefore use a directory at a time.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -10,7 +13,7 @@ use std::{
 
 use nix::unistd::{Gid, Uid, User};
 
-/// A data directory.
+/// The directory that holds a node's local state, such as its ID, certificates and control socket.
 #[derive(Debug, Clone)]
 pub struct DataDir {
     path: PathBuf,
@@ -22,31 +25,33 @@ pub struct DataDirLock {
     _file: File,
 }
 
-/// Error while opening the data directory.
+/// Failure to access or lock the data directory.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages say it")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 pub enum DataDirError {
-    #[error("the data directory {path} cannot be used: {error}")]
+    #[error("cannot access the data directory {path}: {error}")]
     Unusable { path: String, error: io::Error },
-    #[error("root cannot act as the owner of the data directory {path} ({error}): run this command as that user")]
+    #[error("failed to switch from root to the owner of the data directory {path} ({error}): run this command as that \
+         user")]
     OtherOwner { path: String, error: io::Error },
     #[error(
-        "another server ({holder}) runs on the data directory {path}: stop it, or set another data_dir for this one"
+        "the data directory {path} is in use by another server ({holder}): stop that server, or set a different \
+         data_dir"
     )]
     InUse { path: String, holder: String },
 }
 
-/// Timeout for commands that are still working on the database when a server starts.
+/// Maximum time that a starting server waits for running commands to release the lock.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl DataDir {
-    /// The directory at this path. It need not exist.
+    /// Creates a handle for `path`, which does not have to exist yet.
     pub fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// Creates the directory if it is missing. Only its owner can read it: it contains keys and messages.
+    /// Creates the directory if it is missing, with mode 0700 because it will contain keys and messages.
     ///
     /// # Errors
     /// [`DataDirError::Unusable`] if it cannot be created.
@@ -58,18 +63,19 @@ impl DataDir {
             .map_err(|error| self.unusable(error))
     }
 
-    /// User and group of the directory, if this process is root and the directory belongs to somebody else. That
-    /// user's server could not read files that root writes there.
+    /// Returns the directory's user and group if this process is root and the owner is not.
+    ///
+    /// In that case, the server would be unable to read any files that this process creates there.
     pub fn other_owner(&self) -> Option<(Uid, Gid)> {
         let metadata = fs::metadata(&self.path).ok()?;
         let owner = Uid::from_raw(metadata.uid());
         (Uid::effective().is_root() && !owner.is_root()).then(|| (owner, Gid::from_raw(metadata.gid())))
     }
 
-    /// Changes the user of this process for good to the [other owner](Self::other_owner), if there is one.
+    /// Permanently drops privileges to the [directory's owner](Self::other_owner), if that is a different user.
     ///
     /// # Errors
-    /// [`DataDirError::OtherOwner`] if this process may not change its user.
+    /// [`DataDirError::OtherOwner`] if the process cannot switch users.
     pub fn become_owner(&self) -> Result<(), DataDirError> {
         let Some((user, group)) = self.other_owner() else {
             return Ok(());
@@ -80,12 +86,12 @@ impl DataDir {
         })
     }
 
-    /// Path of the control socket.
+    /// Returns the path of the Unix socket that commands use to reach the running server.
     pub fn control_socket(&self) -> PathBuf {
         self.path.join("control.sock")
     }
 
-    /// Random ID of this server, created at its first start. It identifies the server across restarts.
+    /// Returns the random ID that identifies this node across restarts, generating it on first use.
     ///
     /// # Errors
     /// [`DataDirError::Unusable`] if its file cannot be read or written.
@@ -98,23 +104,23 @@ impl DataDir {
             Err(error) => return Err(self.unusable(error)),
         }
         let key = base::random::hex_id();
-        // Renamed into place, so that an interrupted start leaves no incomplete file.
+        // Write and rename, so that an interrupted start cannot leave a partial file.
         let draft = self.path.join("server_key.new");
         fs::write(&draft, &key).map_err(|error| self.unusable(error))?;
         fs::rename(&draft, &path).map_err(|error| self.unusable(error))?;
         Ok(key)
     }
 
-    /// Directory of self-signed and imported certificates.
+    /// Returns the directory for self-signed and imported certificates.
     pub fn certificates(&self) -> PathBuf {
         self.path.join("certs")
     }
 
-    /// Locks the directory for a server. Waits for running commands, but fails at once if another server has it.
+    /// Takes the exclusive lock. Waits for running commands, but fails immediately if another server holds the lock.
     ///
     /// # Errors
-    /// [`DataDirError::InUse`] if a server has it, or commands keep it for too long. [`DataDirError::Unusable`] if the
-    /// lock file cannot be written.
+    /// [`DataDirError::InUse`] if another server holds the lock or commands do not release it in time.
+    /// [`DataDirError::Unusable`] if the lock file cannot be written.
     pub async fn lock_for_server(&self) -> Result<DataDirLock, DataDirError> {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
@@ -140,7 +146,7 @@ impl DataDir {
         }
     }
 
-    /// Locks the directory for a command, shared with other commands; `None` if a server has it.
+    /// Takes the shared lock for a command. Returns `None` if a server holds the exclusive lock.
     ///
     /// # Errors
     /// [`DataDirError::Unusable`] if the lock file cannot be written.
@@ -148,7 +154,7 @@ impl DataDir {
         let file = self.lock_file()?;
         match file.try_lock_shared() {
             Ok(()) => {
-                // No server runs, so this text was left by one that was killed.
+                // No server is running, so any process ID in the file is stale.
                 file.set_len(0).map_err(|error| self.unusable(error))?;
                 Ok(Some(DataDirLock { _file: file }))
             }
@@ -157,7 +163,7 @@ impl DataDir {
         }
     }
 
-    /// Text of the process that has locked the directory; `None` if it is not locked.
+    /// Describes the server process that holds the lock, or returns `None` if there is none.
     pub fn holder(&self) -> Option<String> {
         let mut file = File::open(self.path.join("lock")).ok()?;
         match file.try_lock_shared() {
@@ -189,7 +195,8 @@ impl DataDir {
     }
 }
 
-/// Takes this user and its groups. `group` is for a user whom the system does not know, as in a container.
+/// Switches to `user` and its groups. `group` is the fallback for a user without a passwd entry, as is common in
+/// containers.
 #[cfg(target_os = "linux")]
 fn change_user(user: Uid, group: Gid) -> io::Result<()> {
     use std::ffi::CString;
@@ -206,7 +213,7 @@ fn change_user(user: Uid, group: Gid) -> io::Result<()> {
     Ok(setuid(user)?)
 }
 
-/// Fails rather than keep root's supplementary groups, which cannot be dropped here.
+/// Always fails, because root's supplementary groups cannot be dropped on this platform.
 #[cfg(not(target_os = "linux"))]
 fn change_user(_user: Uid, _group: Gid) -> io::Result<()> {
     Err(io::Error::other(

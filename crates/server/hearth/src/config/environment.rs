@@ -1,5 +1,7 @@
-//! `HEARTH_…` variables: `HEARTH_DATABASE__URL` is `database.url`. For a secret, `HEARTH_DATABASE__URL_FILE` can name a
-//! file with the value instead: containers get their secrets as files.
+//! Configuration from `HEARTH_…` environment variables. For example, `HEARTH_DATABASE__URL` sets `database.url`.
+//!
+//! Containers receive secrets as files, so a secret can also be read from the path in a `_FILE` variable, such as
+//! `HEARTH_DATABASE__URL_FILE`.
 
 use std::ffi::OsString;
 
@@ -9,15 +11,15 @@ use super::{
     layers::{RawSetting, RawValue},
 };
 
-/// Variable with the path of the configuration file, like `--config`.
+/// Environment variable equivalent to `--config`.
 pub const CONFIG_VARIABLE: &str = "HEARTH_CONFIG";
 
 const PREFIX: &str = "HEARTH_";
 
-/// Most unknown variables named in the warning.
+/// Maximum number of unknown variables listed in the warning.
 const NAMES_MAX: usize = 20;
 
-/// Reads all variables with the prefix, also those that are no settings, and the files with secrets that they name.
+/// Reads every `HEARTH_` variable, including unknown ones, and loads the secrets that `_FILE` variables point to.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> (Vec<RawSetting>, Vec<Problem>) {
     let given = with_prefix(variables);
     let (mut settings, mut problems) = (Vec::new(), Vec::new());
@@ -50,15 +52,15 @@ fn with_prefix(variables: &[(OsString, OsString)]) -> Vec<RawSetting> {
         .collect()
 }
 
-/// The secret in the file that this variable names; `None` if it is another kind of variable.
+/// Loads the secret that a `_FILE` variable points to. Returns `None` for any other variable.
 fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<RawSetting>, String> {
     let (Some(name), RawValue::Text(path)) = (secret_of(&variable.name), &variable.value) else {
         return Ok(None);
     };
     if let Some(other) = all.iter().find(|other| other.name == name) {
-        return Err(format!("{} is set, too: give only one of them", other.origin));
+        return Err(format!("{} is also set: use only one of the two", other.origin));
     }
-    let text = std::fs::read_to_string(path).map_err(|error| format!("{path} cannot be read: {error}"))?;
+    let text = std::fs::read_to_string(path).map_err(|error| format!("failed to read {path}: {error}"))?;
     Ok(Some(RawSetting {
         name: name.to_owned(),
         value: RawValue::Text(text.trim_end_matches(['\r', '\n']).to_owned()),
@@ -66,10 +68,14 @@ fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<
     }))
 }
 
-/// Name of the secret setting or property, for its name with `_file`. `secret_key_file` is a key of its own.
+/// Maps `<name>_file` to `<name>` if that is a secret key or property. Real keys that end in `_file`, such as
+/// `secret_key_file`, are not mapped.
 fn secret_of(name: &str) -> Option<&str> {
     let key = |name: &str| KEYS.iter().find(|key| key.setting.name == name);
-    let secret = name.strip_suffix("_file").filter(|_| key(name).is_none())?;
+    if key(name).is_some() {
+        return None;
+    }
+    let secret = name.strip_suffix("_file")?;
     let is_secret = match secret.strip_prefix("properties.") {
         Some(property) => base::settings::is_secret_name(property),
         None => key(secret)?.is_secret(),
@@ -77,12 +83,13 @@ fn secret_of(name: &str) -> Option<&str> {
     is_secret.then_some(secret)
 }
 
-/// The variable of a setting.
+/// Returns the environment variable name for a configuration key.
 pub(super) fn variable_of(name: &str) -> String {
     format!("{PREFIX}{}", name.replace('.', "__").to_ascii_uppercase())
 }
 
-/// Warns about unknown variables. They are not errors, because others set variables with this prefix, too.
+/// Builds the warning about unknown variables. They are not errors, because other software also sets variables with
+/// this prefix.
 pub(super) fn warning(unknown: &[Problem]) -> Option<String> {
     let mut names: Vec<String> = unknown.iter().take(NAMES_MAX).map(with_suggestion).collect();
     if unknown.len() > NAMES_MAX {
@@ -90,8 +97,7 @@ pub(super) fn warning(unknown: &[Problem]) -> Option<String> {
     }
     (!names.is_empty()).then(|| {
         format!(
-            "these environment variables are no settings and are ignored: {} (Kubernetes sets some for a service named \
-             hearth)",
+            "ignoring unknown environment variables: {} (Kubernetes sets such variables for a service named hearth)",
             names.join(", ")
         )
     })

@@ -1,11 +1,11 @@
-//! A field of the configuration, with the name, description and range of its key.
+//! Binds a configuration key's name, description and allowed values to its field in `Config`.
 
 use base::settings::{BadValue, Kind, Slot, Value};
 use i18n::Translatable;
 
 use crate::config::Config;
 
-/// One field of the configuration.
+/// Metadata and accessor for one `Config` field.
 pub(super) struct Setting {
     /// Full name, such as `c2s.tls_listen`.
     pub(super) name: &'static str,
@@ -13,7 +13,7 @@ pub(super) struct Setting {
     pub(super) doc: &'static str,
     /// Allowed values.
     pub(super) kind: Kind,
-    /// Accessor of the field.
+    /// Returns the field that stores the value.
     pub(super) slot: fn(&mut Config) -> &mut dyn Slot,
 }
 
@@ -23,7 +23,7 @@ impl Setting {
         (self.slot)(&mut settings.clone()).get()
     }
 
-    /// Checks a value and writes it into `settings`.
+    /// Validates `value` and writes it to `settings`.
     pub(super) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
         let value = self.kind.accept(value)?;
         match (self.slot)(settings).set(&value) {

@@ -1,4 +1,4 @@
-//! The configuration file.
+//! Locates and parses the TOML configuration file.
 
 use std::{
     env, io,
@@ -17,21 +17,22 @@ use super::{
     layers::{RawSetting, RawValue},
 };
 
-/// File to read if `--config` is not given and this file exists.
+/// File in the working directory that is read, if it exists, when `--config` is not given.
 pub const DEFAULT_FILE: &str = "hearth.toml";
 
-/// File that an installed program reads instead, if it exists. A build in the source code never does, so that it cannot
-/// work on the data of the machine's real server by accident.
+/// System-wide file that an installed binary prefers, if it exists. Development builds ignore it, so they cannot
+/// accidentally touch production data on the same machine.
 pub const SYSTEM_FILE: &str = "/etc/hearth/hearth.toml";
-/// Directories of an installed program.
+/// A binary in one of these directories counts as installed.
 const PROGRAM_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
 
-/// Size limit, far above any configuration: a larger file is not one.
+/// Maximum file size, far above that of any real configuration.
 const BYTES_MAX: u64 = 1024 * 1024;
 
-/// Path of the file to read. A file from `--config` must exist; otherwise reading it reports an error.
+/// Returns the path of the file to read. A `requested` path is returned even if it is missing, so that reading it
+/// reports the error.
 pub(super) fn find(requested: Option<&Path>) -> Option<PathBuf> {
-    // Also a file in a directory that this user may not read: the error then says so.
+    // Assume that the file exists if its directory is unreadable, so that the user sees the permission error.
     let system = || Some(Path::new(SYSTEM_FILE)).filter(|path| is_installed() && path.try_exists().unwrap_or(true));
     let local = || Some(Path::new(DEFAULT_FILE)).filter(|path| path.exists());
     requested.or_else(system).or_else(local).map(Path::to_path_buf)
@@ -56,7 +57,7 @@ pub(super) fn read(path: &Path) -> (Vec<RawSetting>, Vec<Problem>) {
     }
 }
 
-/// Returns whether this text is valid TOML, whatever its keys.
+/// Returns whether `text` is syntactically valid TOML. Keys are not checked.
 pub fn is_toml(text: &str) -> bool {
     DeTable::parse_recoverable(text).1.is_empty()
 }
@@ -64,14 +65,14 @@ pub fn is_toml(text: &str) -> bool {
 fn text_of(path: &Path) -> Result<String, String> {
     let unreadable = |error: io::Error| match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            format!("the file cannot be read: {error}; use sudo, or name another file with --config")
+            format!("failed to read the file: {error}; use sudo, or select another file with --config")
         }
-        _ => format!("the file cannot be read: {error}"),
+        _ => format!("failed to read the file: {error}"),
     };
     let metadata = std::fs::metadata(path).map_err(unreadable)?;
     if metadata.len() > BYTES_MAX {
         return Err(format!(
-            "the file has {} bytes, a configuration at most {BYTES_MAX}",
+            "the file is too large: {} bytes, but the limit is {BYTES_MAX}",
             metadata.len()
         ));
     }
@@ -86,9 +87,9 @@ fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
     let (table, errors) = DeTable::parse_recoverable(text);
     let problem = |error: &toml::de::Error| Problem {
         origin: at(error.span().unwrap_or_default()),
-        kind: ProblemKind::Unreadable(format!("this is not TOML: {}", error.message())),
+        kind: ProblemKind::Unreadable(format!("invalid TOML: {}", error.message())),
     };
-    // Settings of a file with syntax errors may be wrong, so only the errors are reported.
+    // Values recovered from a file with syntax errors are unreliable, so report only the errors.
     if !errors.is_empty() {
         return (Vec::new(), errors.iter().map(problem).collect());
     }
@@ -103,7 +104,7 @@ fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
     (settings, Vec::new())
 }
 
-/// Calls `leaf` for every value, with its full key: `[c2s] listen` and `c2s.listen` are the same.
+/// Calls `leaf` with every value and its dotted key, so `[c2s] listen` and `c2s.listen` are equivalent.
 fn flatten<'a>(prefix: &str, table: &'a DeTable<'_>, leaf: &mut impl FnMut(String, &'a Spanned<DeValue<'a>>)) {
     for (key, value) in table {
         let name = if prefix.is_empty() {

@@ -1,13 +1,14 @@
-//! One command line flag for each configuration key without a secret: `--c2s-listen` is `c2s.listen`.
+//! Generates a command-line flag for each non-secret configuration key. For example, `--c2s-listen` sets `c2s.listen`.
 
 use clap::{Arg, ArgMatches, Command};
 
 use super::keys::KEYS;
 
-/// Heading of these flags in `--help`.
-const FLAG_HEADING: &str = "Configuration (also as HEARTH_… variables and in the file; secrets have no flags)";
+/// Heading for the configuration flags in `--help`.
+const FLAG_HEADING: &str = "Configuration (also settable in the file or as HEARTH_… variables; secrets have no flags)";
 
-/// Adds the flags to `command` and its subcommands. Only those that run a server show them in `--help`.
+/// Adds the configuration flags to `command` and its subcommands. They appear in `--help` only for commands that run
+/// the server.
 pub fn add_flags(command: Command) -> Command {
     let hidden: Vec<Arg> = flags().map(|flag| flag.hide(true)).collect();
     let command = command.mut_subcommands(|subcommand| match subcommand.get_name() {
@@ -20,7 +21,8 @@ pub fn add_flags(command: Command) -> Command {
 fn flags() -> impl Iterator<Item = Arg> {
     names().map(|(name, doc)| {
         let flag = flag_of(name);
-        // With its hyphens, the ID differs from those of all other arguments. clap mixes up values with the same ID.
+        // Keep the leading hyphens in the ID to make it unique. clap conflates the values of arguments that share an
+        // ID.
         Arg::new(flag.clone())
             .long(flag.trim_start_matches('-').to_owned())
             .value_name("VALUE")
@@ -31,7 +33,7 @@ fn flags() -> impl Iterator<Item = Arg> {
     })
 }
 
-/// Keys and values of the flags that were given.
+/// Returns the key and value of each configuration flag on the command line.
 pub fn flags_of(matches: &ArgMatches) -> Vec<(&'static str, String)> {
     names()
         .filter_map(|(name, _)| Some((name, matches.get_one::<String>(&flag_of(name))?.clone())))
@@ -44,7 +46,7 @@ pub(crate) fn flag_of(name: &str) -> String {
 
 fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
     KEYS.iter().filter(|key| !key.is_secret()).flat_map(|key| {
-        let singular = key.singular.map(|singular| (singular, "The one domain served here."));
+        let singular = key.singular.map(|singular| (singular, "The domain to serve, if there is only one."));
         std::iter::once((key.setting.name, key.setting.doc)).chain(singular)
     })
 }

@@ -16,63 +16,63 @@ use super::{
     Config, Problem, ProblemKind, Problems, aliases, environment, file, keys::KEYS, keys::Key, problem::is_in_section,
 };
 
-/// Sources of a configuration.
+/// The inputs that a configuration is loaded from.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
-    /// File from `--config`; if `None`, [`super::SYSTEM_FILE`] or [`super::DEFAULT_FILE`] if one exists.
+    /// Path given with `--config`. Defaults to [`super::SYSTEM_FILE`] or [`super::DEFAULT_FILE`], if either exists.
     pub file: Option<PathBuf>,
-    /// Environment variables.
+    /// The process environment, as name-value pairs.
     pub environment: Vec<(OsString, OsString)>,
-    /// Flags: key and value.
+    /// Command-line flags, as pairs of configuration key and value.
     pub flags: Vec<(&'static str, String)>,
 }
 
 /// A configuration with the origin of each value.
 #[derive(Debug, Clone)]
 pub struct Configuration {
-    /// The values.
+    /// The effective values after merging.
     pub config: Config,
-    /// The file that was read.
+    /// Path of the configuration file, if one was read.
     pub file: Option<PathBuf>,
-    /// System properties that the configuration pins.
+    /// Properties pinned by the file or the environment.
     pub pins: Vec<Pin>,
-    /// All system properties.
+    /// Definitions of all properties.
     pub catalogue: Arc<Catalogue>,
-    /// Environment variables that are no settings.
+    /// `HEARTH_` variables that match no key or property.
     pub(super) unknown_variables: Vec<Problem>,
     /// One notice for each deprecated name in the file or the environment.
     pub(super) deprecations: Vec<String>,
     origins: HashMap<&'static str, Origin>,
 }
 
-/// A system property pinned by the configuration. It cannot be changed at runtime.
+/// A property whose value is fixed by the configuration and cannot be changed at runtime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pin {
-    /// Name of the property.
+    /// Property name, without the `properties.` prefix.
     pub name: String,
-    /// Its value.
+    /// The validated value.
     pub value: Value,
-    /// Place that sets it.
+    /// The file line or environment variable that pins the property.
     pub origin: Origin,
 }
 
-/// Origin of a value.
+/// The location where a value was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// No source sets it.
+    /// The built-in default.
     Default,
     /// A line of the configuration file.
     File {
-        /// The file.
+        /// Path of the configuration file.
         path: PathBuf,
-        /// The line, from 1.
+        /// One-based line number.
         line: usize,
     },
-    /// A file that cannot be read.
+    /// The file as a whole, used when it cannot be read.
     WholeFile(PathBuf),
     /// The environment variable with this name.
     Environment(String),
-    /// This flag.
+    /// The command-line flag with this name.
     Flag(String),
 }
 
@@ -87,15 +87,15 @@ pub(super) struct RawSetting {
 /// A value as read from a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RawValue {
-    /// From a source with types: the file.
+    /// A typed TOML value from the file.
     Typed(Value),
-    /// From a source with text only: environment and flags.
+    /// An unparsed string from the environment or a flag.
     Text(String),
-    /// Of a type that no setting has, such as a date; as written in the file.
+    /// The source text of a value whose type no key accepts, such as a date.
     Unsupported(String),
 }
 
-/// A configuration while its layers are being merged.
+/// Accumulates values and errors while the layers are merged.
 struct Loader<'a> {
     properties: &'a Catalogue,
     configuration: Configuration,
@@ -103,10 +103,10 @@ struct Loader<'a> {
 }
 
 impl Sources {
-    /// Reads and merges all sources. `properties` are those that can be pinned.
+    /// Reads and merges all sources. Pinned properties are validated against `properties`.
     ///
     /// # Errors
-    /// All problems of all sources, each with its place.
+    /// Returns every problem found in any source, each with its location.
     pub fn load(&self, properties: &Catalogue) -> Result<Configuration, Problems> {
         let mut loader = Loader::new(properties);
         if let Some(path) = file::find(self.file.as_deref()) {
@@ -227,7 +227,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    /// Checks rules that concern several keys, and completes the defaults.
+    /// Validates constraints that span several keys and fills in derived defaults.
     fn finish(mut self) -> Result<Configuration, Problems> {
         let config = &self.configuration.config;
         let mut problems = Vec::new();
@@ -268,7 +268,7 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// The key that this name is, in a section where it does not belong.
+/// Returns the intended key if `name` is a valid key placed under the wrong section header.
 fn key_in_section(name: &str) -> Option<&'static str> {
     let mut keys = KEYS
         .iter()
@@ -298,7 +298,7 @@ fn set(key: &Key, config: &mut Config, given: &RawSetting) -> Result<(), Problem
     key.setting.set(config, value.clone()).map_err(|_| bad(to_toml(&value)))
 }
 
-/// The value in TOML syntax.
+/// Formats a value in TOML syntax.
 pub fn to_toml(value: &Value) -> String {
     match value {
         Value::Text(text) => format!("{text:?}"),
@@ -308,8 +308,8 @@ pub fn to_toml(value: &Value) -> String {
 }
 
 impl Configuration {
-    /// Makes relative paths relative to the configuration file, so that every command finds the same files from any
-    /// directory. Paths from the environment and from flags are relative to the current directory.
+    /// Resolves relative paths against the configuration file's directory, so that commands find the same files from
+    /// any working directory. Paths from the environment or flags stay relative to the working directory.
     fn resolve_paths(&mut self) {
         let Some(directory) = self.file.as_deref().and_then(Path::parent) else {
             return;
@@ -327,7 +327,7 @@ impl Configuration {
         }
     }
 
-    /// Pinned properties that are not possible with this database.
+    /// Reports pinned values that the configured database does not support.
     fn impossible_pins(&self) -> impl Iterator<Item = Problem> {
         let database = DatabaseKind::of(&self.config.database.url);
         self.pins.iter().filter_map(move |pin| {
@@ -342,7 +342,7 @@ impl Configuration {
         })
     }
 
-    /// Origin of the value of a key.
+    /// Returns where the key `name` was set.
     pub fn origin(&self, name: &str) -> &Origin {
         self.origins.get(name).unwrap_or(&Origin::Default)
     }

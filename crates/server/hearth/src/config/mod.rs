@@ -1,14 +1,11 @@
-//! The configuration: settings that the server needs before it can read its database. All other settings are system
-//! properties (see the module `base::settings`).
+//! Startup configuration: the keys that a node needs before it can open its database. Everything else is a property
+//! (see `base::settings`).
 //!
-//! | to find | look in |
-//! |---|---|
-//! | all keys; their fields and defaults | `keys`; `sections` |
-//! | sources of values, and their priority | `layers`, with `file`, `environment`, `flags` |
-//! | the data directory and its lock | `data_dir` |
-//! | database, key and properties of a configuration | `parts` |
-//! | error messages | `problem` |
-//! | `hearth config sample`, `hearth config show` | `sample`, `show` |
+//! - `keys` declares the keys, and `sections` holds their typed values and defaults.
+//! - `layers` merges the values from `file`, `environment` and `flags`, reporting errors through `problem`.
+//! - `parts` derives subsystem options from the result.
+//! - `data_dir` manages the data directory and its lock.
+//! - `sample` and `show` implement the `hearth config` subcommands.
 
 mod aliases;
 mod data_dir;
@@ -45,7 +42,7 @@ pub use sections::*;
 pub use show::{ShownKey, show};
 pub use warnings::warnings;
 
-/// Absolute form of a path, for messages: users may need it in another directory.
+/// Makes a path absolute for display, so that it is usable from any working directory.
 pub fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

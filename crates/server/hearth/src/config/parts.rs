@@ -1,4 +1,5 @@
-//! The parts that a configuration selects: the database, the key for secrets, and pinned properties.
+//! Derives subsystem options from the configuration: database, cluster links, encryption key, certificates and pinned
+//! properties.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use storage::Storage;
 use crate::config::{Config, Configuration, DataDir, Origin};
 
 impl Config {
-    /// Options for opening the database.
+    /// Returns the options for opening the database.
     #[must_use]
     pub fn storage_options(&self) -> storage::Options {
         storage::Options {
@@ -24,7 +25,7 @@ impl Config {
         }
     }
 
-    /// Addresses for links to other cluster nodes.
+    /// Returns the settings for links to peers.
     #[must_use]
     pub fn link_settings(&self) -> LinkSettings {
         LinkSettings {
@@ -35,7 +36,7 @@ impl Config {
         }
     }
 
-    /// The place of the key for secrets.
+    /// Returns a handle to the encryption key, which is either set inline or stored in a file.
     #[must_use]
     pub fn key_file(&self) -> KeyFile {
         let path = self
@@ -48,7 +49,8 @@ impl Config {
 }
 
 impl Configuration {
-    /// The system properties with the pins of this configuration, and a handle to replace those pins on reload.
+    /// Builds the property service with this configuration's pinned properties. Also returns a handle for replacing
+    /// them on reload.
     #[must_use]
     pub fn properties(&self, storage: &Storage, sealing: &Sealing) -> (Properties, Live<Pins>) {
         let (catalogue, pins) = (
@@ -62,7 +64,7 @@ impl Configuration {
         )
     }
 
-    /// Locations of this server's certificates.
+    /// Returns the locations that this node loads certificates from.
     #[must_use]
     pub fn certificate_origins(&self) -> Origins {
         Origins {
@@ -72,7 +74,7 @@ impl Configuration {
         }
     }
 
-    /// The properties that this configuration pins.
+    /// Returns the pinned properties by name.
     #[must_use]
     pub fn pinned(&self) -> Pins {
         let pins = self.pins.iter().cloned();
@@ -88,7 +90,7 @@ impl Configuration {
         .collect()
     }
 
-    /// Explicitly configured hosts that are not among `hosts`.
+    /// Returns the explicitly configured domains that are not in `hosts`.
     pub fn missing_hosts<'a>(&'a self, hosts: &'a [String]) -> impl Iterator<Item = &'a str> {
         let is_default = *self.origin("domains") == Origin::Default;
         let domains = self.config.domains.iter();

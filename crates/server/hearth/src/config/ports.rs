@@ -1,4 +1,4 @@
-//! Port or port range, of which one port is used.
+//! The value type of `cluster.ports`.
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
@@ -6,12 +6,12 @@ use base::settings::Value;
 
 use base::settings::Slot;
 
-/// One port, or a range of which the first free port is used. 0 alone means any free port.
+/// A single port, or a range from which the first free port is used. A single 0 means any free port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports(pub(super) RangeInclusive<u16>);
 
 impl Default for Ports {
-    /// Hazelcast's first port, and the number of ports that it tries.
+    /// Matches Hazelcast's default port and the number of ports it tries.
     fn default() -> Self {
         Self(5701..=5800)
     }

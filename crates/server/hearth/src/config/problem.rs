@@ -1,4 +1,4 @@
-//! Errors in a configuration, with messages that say how to fix them.
+//! Configuration errors, with messages that suggest a fix.
 
 use std::fmt;
 
@@ -7,33 +7,32 @@ use i18n::StaticText;
 
 use super::Origin;
 
-/// One error and its location.
+/// A configuration error and the location that caused it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     pub(super) origin: Origin,
     pub(super) kind: ProblemKind,
 }
 
-/// Kind of error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ProblemKind {
-    /// No key has this name.
+    /// The key does not exist. `nearest` is the closest valid name.
     UnknownKey { name: String, nearest: Option<String> },
-    /// No system property has this name.
+    /// The pinned property does not exist. `nearest` is the closest valid name.
     UnknownProperty { name: String, nearest: Option<String> },
-    /// The value is not of the key's kind.
+    /// The value has the wrong type or is out of range.
     BadValue {
         name: String,
         value: String,
         allowed: String,
     },
-    /// Both names of a key were used in one source.
+    /// One source sets both the singular and the plural form of a key.
     Twice { name: &'static str, singular: &'static str },
-    /// Only one of two keys that belong together.
+    /// The key `name` is set without `missing`, which it requires.
     WithoutPartner { name: &'static str, missing: &'static str },
-    /// An empty list that must have at least one entry.
+    /// A list that requires at least one entry is empty.
     Empty { name: &'static str },
-    /// A pinned property that is not possible with this database.
+    /// The configured database does not support a pinned property's value.
     Impossible {
         name: String,
         value: String,
@@ -45,7 +44,7 @@ pub(super) enum ProblemKind {
     OldAndNewName(&'static Alias),
 }
 
-/// All errors of a configuration, reported together.
+/// All errors found in a configuration, displayed one per line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 
@@ -55,7 +54,8 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Whether a name is this key in a section. In TOML, a key below the line `[database]` belongs to that section.
+/// Returns whether `name` is `key` with an extra section prefix. This is an easy mistake in TOML, where every key after
+/// a header such as `[database]` belongs to that section.
 pub(super) fn is_in_section(name: &str, key: &str) -> bool {
     name.strip_suffix(key).is_some_and(|section| section.ends_with('.'))
 }
@@ -66,28 +66,28 @@ impl fmt::Display for ProblemKind {
             Self::UnknownKey { name, nearest } => {
                 write!(
                     f,
-                    "there is no key {name}{}",
+                    "unknown key {name}{}",
                     hint(nearest.as_deref(), "`hearth config sample` shows all keys")
                 )?;
                 match nearest {
                     Some(key) if is_in_section(name, key) => {
-                        f.write_str(" Write it above the first line with a [section]")
+                        f.write_str(" Move it above the first [section] header")
                     }
                     _ => Ok(()),
                 }
             }
             Self::UnknownProperty { name, nearest } => {
                 let list = "`hearth property list` shows all properties";
-                write!(f, "there is no property {name}{}", hint(nearest.as_deref(), list))
+                write!(f, "unknown property {name}{}", hint(nearest.as_deref(), list))
             }
             Self::BadValue { name, value, allowed } => {
                 write!(f, "{name} = {value} is not allowed (expected: {allowed})")
             }
-            Self::Twice { name, singular } => write!(f, "{singular} and {name} mean the same: give only one of them"),
-            Self::WithoutPartner { name, missing } => write!(f, "{name} needs {missing}: set both or neither"),
-            Self::Empty { name } => write!(f, "{name} is empty: give at least one"),
-            Self::Impossible { name, value, why } => write!(f, "{name} = {value} is not possible: {why}"),
-            Self::Unreadable(why) => f.write_str(why),
+            Self::Twice { name, singular } => write!(f, "{singular} and {name} are the same key: set only one of them"),
+            Self::WithoutPartner { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
+            Self::Empty { name } => write!(f, "{name} must not be empty"),
+            Self::Impossible { name, value, why } => write!(f, "{name} = {value} is not supported: {why}"),
+            Self::Unreadable(reason) => f.write_str(reason),
             Self::OldAndNewName(Alias { old, new, .. }) => {
                 write!(f, "`{old}` is a deprecated name for `{new}`; set only one of them")
             }

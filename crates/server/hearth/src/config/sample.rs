@@ -1,4 +1,4 @@
-//! `hearth config sample`: a configuration file that describes every key. All its values are the defaults.
+//! `hearth config sample`: generates a configuration file with every key documented and commented out.
 
 use std::fmt::Write;
 
@@ -9,24 +9,24 @@ use super::{
 };
 
 const HEAD: &str = "\
-# The configuration of Hearth: settings that the server needs before it can read its database.
-# Lines that begin with # and a name show the default. The same names work as environment variables
-# (HEARTH_C2S__LISTEN) and as flags (--c2s-listen), but secrets have no flags. Flags override the
-# environment, and the environment overrides this file. `hearth config show` prints all values and
-# where they come from.
-# Relative paths in this file begin at its directory.
+# Hearth configuration: the keys that the server needs before it can open its database.
+# Commented-out keys show their defaults. Each key can also be set as an environment variable
+# (HEARTH_C2S__LISTEN) or, except for secrets, as a flag (--c2s-listen). Flags override the
+# environment, and the environment overrides this file. `hearth config show` prints the effective
+# values and where they were set.
+# Relative paths are resolved against the directory of this file.
 ";
 
 const TAIL: &str = "
-# System properties are settings in the database that can change while the server runs:
-# `hearth property list` shows them, `hearth property set` changes them. Values in this section are
-# pinned: they override the database, and can be changed only here.
+# Properties are stored in the database and can be changed at runtime: list them with
+# `hearth property list` and change them with `hearth property set`. Properties in this section are
+# pinned: they override the database and can only be changed here.
 [properties]
 ";
 
 const WIDTH: usize = 100;
 
-/// Text of the sample file; `pin` is the example of a pinned property.
+/// Renders the sample file. `pin` is the example line for the `[properties]` section.
 pub fn sample(pin: &str) -> String {
     let mut text = HEAD.to_owned();
     let mut section = "";
@@ -48,6 +48,7 @@ fn value(key: &Key) -> String {
         .map_or_else(|| to_toml(&key.setting.get(&Config::default())), str::to_owned)
 }
 
+/// Formats `doc` as a TOML comment wrapped at `WIDTH` columns.
 fn comment(doc: &str) -> String {
     let mut lines = vec![String::from("#")];
     for word in doc.split_whitespace() {

@@ -1,6 +1,6 @@
-//! The sections of the configuration, with their defaults.
+//! Typed configuration sections and their defaults.
 
-#![allow(missing_docs, reason = "each field is a key, and `keys` has its description")]
+#![allow(missing_docs, reason = "each field is a key that is documented in `keys`")]
 
 use std::{
     fmt,
@@ -35,12 +35,12 @@ pub struct Config {
     pub log: Log,
 }
 
-/// Key that encrypts secrets in the database.
+/// The encryption key for secrets in the database, given inline or as a file.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct SecretKey {
     /// 64 hexadecimal digits.
     pub key: Option<String>,
-    /// File with the key; by default `secret.key` in the data directory.
+    /// Path of the key file. Defaults to `secret.key` in the data directory.
     pub file: Option<PathBuf>,
 }
 
@@ -56,7 +56,7 @@ pub struct FirstAdmin {
 pub struct Database {
     pub url: String,
     pub(super) max_connections: u32,
-    /// Time that the start waits for a database that does not answer.
+    /// Maximum time to wait for the database at startup.
     pub wait: Duration,
     pub backend_files: Vec<PathBuf>,
 }
@@ -113,12 +113,12 @@ pub struct Acme {
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Cluster {
     pub ports: Ports,
-    /// Empty: all interfaces.
+    /// An empty list means all interfaces.
     pub interfaces: Vec<String>,
     /// `host:port`
     pub advertise: Option<String>,
     pub secret: Option<String>,
-    /// Replaces the key in the data directory.
+    /// Overrides the ID stored in the data directory.
     pub server_id: Option<String>,
 }
 
@@ -130,29 +130,28 @@ pub struct Log {
 }
 
 impl Database {
-    /// Path of the SQLite database if the file does not exist yet. `None` also if that is unknown, because this user may
-    /// not read the directory.
+    /// Returns the SQLite database path if the file is known not to exist. An unreadable directory yields `None`.
     pub fn missing_file(&self) -> Option<&Path> {
         self.file().filter(|path| path.try_exists().is_ok_and(|exists| !exists))
     }
 
-    /// Returns whether the database is a file in this directory, with symbolic links resolved.
+    /// Returns whether the database is a file inside `directory`, after resolving symbolic links.
     pub fn is_in(&self, directory: &Path) -> bool {
         let real = |path: &Path| path.canonicalize().ok();
-        let place = self.file().and_then(|path| real(path).or_else(|| real(path.parent()?)));
-        place
+        let location = self.file().and_then(|path| real(path).or_else(|| real(path.parent()?)));
+        location
             .zip(real(directory))
-            .is_some_and(|(place, directory)| place.starts_with(directory))
+            .is_some_and(|(location, directory)| location.starts_with(directory))
     }
 
-    /// Makes a relative path of the SQLite database relative to this directory.
+    /// Resolves a relative SQLite path against `directory`.
     pub(super) fn resolve(&mut self, directory: &Path) {
         if let Some(path) = self.file().filter(|path| path.is_relative()) {
             self.url = format!("sqlite:{}", directory.join(path).display());
         }
     }
 
-    /// Path of the SQLite database.
+    /// Returns the path of an on-disk SQLite database.
     fn file(&self) -> Option<&Path> {
         let path = self.url.strip_prefix("sqlite:")?;
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
@@ -161,7 +160,7 @@ impl Database {
 }
 
 impl Database {
-    /// `host:port` of each database server; none for a file or a Unix socket.
+    /// Returns `host:port` for each database server. The list is empty for SQLite and Unix sockets.
     pub fn addresses(&self) -> Vec<String> {
         storage::Options::new(&self.url).addresses()
     }
@@ -192,13 +191,13 @@ impl fmt::Debug for Cluster {
             .field("interfaces", &self.interfaces)
             .field("advertise", &self.advertise)
             .field("has_secret", &self.secret.is_some())
-            .field("server_id", &self.server_id)
+            .field("node_id", &self.server_id)
             .finish()
     }
 }
 
 impl Default for Config {
-    /// Defaults: all addresses are loopback addresses.
+    /// By default, the XMPP and HTTP listeners bind only to loopback.
     fn default() -> Self {
         let loopback = |port| vec![SocketAddr::from(([127, 0, 0, 1], port))];
         Self {
@@ -210,7 +209,7 @@ impl Default for Config {
                 name: "admin".into(),
                 password: None,
             },
-            // `complete` sets it, because it depends on `data_dir`.
+            // The URL depends on `data_dir`, so `complete` fills it in later.
             database: Database {
                 url: String::new(),
                 max_connections: storage::Options::CONNECTIONS,
@@ -248,7 +247,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// All files and directories, each with its key. The SQLite database is part of `database.url`.
+    /// Returns every path-valued field with its key, except for the SQLite path embedded in `database.url`.
     pub(super) fn paths(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
         let mut paths = vec![("data_dir", &mut self.data_dir)];
         paths.extend(self.secret.file.as_mut().map(|path| ("secret_key_file", path)));
@@ -272,7 +271,7 @@ impl Config {
     }
 }
 
-/// Normalised domains (RFC 7622) without duplicates.
+/// Normalizes domains (RFC 7622) and removes duplicates, preserving order.
 fn normalised(domains: &[String]) -> Vec<String> {
     let mut prepared: Vec<String> = Vec::new();
     for domain in domains

@@ -5,18 +5,18 @@ use serde::Serialize;
 
 use super::{Configuration, keys::KEYS};
 
-/// One value, with secrets masked.
+/// One row of `hearth config show`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ShownKey {
-    /// Name of the key or of the pinned property.
+    /// The configuration key, or `properties.<name>` for a pinned property.
     pub name: String,
-    /// Its value. A secret is masked.
+    /// The effective value, with secrets redacted.
     pub value: Value,
-    /// Place that sets it.
+    /// The file line, variable or flag that set the value, or `default`.
     pub origin: String,
 }
 
-/// All keys, then the pinned properties.
+/// Lists all configuration keys, followed by the pinned properties.
 pub fn show(configuration: &Configuration) -> Vec<ShownKey> {
     let keys = KEYS.iter().map(|key| {
         let value = match key.setting.get(&configuration.config) {

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A configuration with this file, these variables and these flags.
+/// Configuration sources backed by a temporary file.
 struct Fixture {
     sources: Sources,
     directory: TempDir,
@@ -96,7 +96,7 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
     let bare: String = sample.lines().map(off).collect();
     let loaded = load(&bare);
     let mut expected = defaults.config;
-    // Example values of keys without a default.
+    // Keys without a default take their example values.
     expected.node_name = "chat1".into();
     expected.secret.file = Some("/etc/hearth/secret.key".into());
     expected.tls.certificate = Some("/etc/hearth/chain.pem".into());
@@ -106,7 +106,7 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
     expected.tls.crl = vec!["/etc/hearth/crl".into()];
     expected.http.chat_page_directory = Some("/usr/share/hearth/web-client".into());
     expected.cluster.advertise = Some("chat1.example.org:5701".into());
-    expected.cluster.secret = Some("a phrase that all servers of the cluster have".into());
+    expected.cluster.secret = Some("a passphrase shared by all cluster nodes".into());
     assert_eq!(loaded.config, expected);
     assert_eq!(loaded.pins.len(), 1);
     for key in keys::KEYS {
@@ -217,7 +217,7 @@ fn relative_paths_in_the_file_begin_at_its_directory() {
         assert_eq!(
             config.secret.file,
             Some("secret.key".into()),
-            "begins at the current directory"
+            "paths from the environment should stay relative to the working directory"
         );
     }
 }
@@ -606,7 +606,7 @@ fn a_database_that_cannot_be_looked_for_is_not_missing() {
     for (path, is_missing) in [
         (directory.path().join("hearth.db"), true),
         (file.clone(), false),
-        // Looking there is an error, as in a directory of another user.
+        // Checking this path fails with an I/O error, like a path in another user's directory.
         (file.join("hearth.db"), false),
     ] {
         let database = Database {
@@ -636,7 +636,7 @@ fn a_variable_can_name_a_file_with_its_secret() {
         (loaded.config.secret.key, loaded.config.secret.file),
         (None, Some(path.clone()))
     );
-    assert_eq!(loaded.unknown_variables.len(), 1, "the name of the node is no secret");
+    assert_eq!(loaded.unknown_variables.len(), 1, "node_name is not a secret, so it has no _FILE variable");
 
     refused(
         &fixture("", &[variables[0], ("HEARTH_CLUSTER__SECRET", "another secret")], &[]),

@@ -1,10 +1,10 @@
-//! Warnings about files with secrets that every user of this machine can read, and about unknown environment variables.
+//! Warnings about world-readable secrets, unknown environment variables and deprecated names.
 
 use std::{os::unix::fs::PermissionsExt, path::Path};
 
 use super::{Configuration, Origin, environment, mask_url};
 
-/// Warnings that do not prevent the start.
+/// Returns the non-fatal problems in a configuration.
 pub fn warnings(configuration: &Configuration) -> Vec<String> {
     let config = &configuration.config;
     let has_password = mask_url(&config.database.url) != config.database.url;
@@ -13,15 +13,16 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
         (
             "cluster.secret",
             config.cluster.secret.is_some(),
-            "the cluster's secret",
+            "the cluster secret",
         ),
-        ("secret_key", config.secret.key.is_some(), "the key for secrets"),
+        ("secret_key", config.secret.key.is_some(), "the encryption key"),
         (
             "first_admin.password",
             config.first_admin.password.is_some(),
             "an administrator's password",
         ),
     ];
+
     let file = configuration.file.as_deref();
     let in_file = secrets
         .into_iter()
@@ -32,7 +33,7 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
     let secret_key = config.secret.file.as_deref().unwrap_or(&in_data_dir);
     in_file
         .chain(key)
-        .chain([(secret_key, "the key for secrets")])
+        .chain([(secret_key, "the encryption key")])
         .filter(|(path, _)| is_world_readable(path))
         .map(warning)
         .chain(environment::warning(&configuration.unknown_variables))
@@ -42,7 +43,7 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
 
 fn warning((path, what): (&Path, &str)) -> String {
     let path = path.display();
-    format!("{path} contains {what}, and every user of this machine can read it: chmod o= {path}")
+    format!("{path} contains {what} and is world-readable; run chmod o= {path}")
 }
 
 fn is_world_readable(path: &Path) -> bool {

@@ -1,4 +1,5 @@
-//! Services of this process for the set-up page: its configuration, checks of domains and databases, and a restart.
+//! Backend for the setup wizard: reads and writes the configuration, checks domains and databases, and restarts the
+//! process.
 
 mod write;
 
@@ -17,14 +18,14 @@ use crate::{
     listeners::Addresses,
 };
 
-/// Implements [`Install`] for the set-up page.
+/// Implements [`Install`] for the setup wizard.
 pub(crate) struct Installation {
     configuration: Configuration,
     running: RunningServer,
     restart: Restart,
 }
 
-/// Request to restart this process.
+/// Shared handle for requesting and awaiting a process restart.
 #[derive(Clone, Default)]
 pub(crate) struct Restart(Arc<RestartRequest>);
 
@@ -35,13 +36,13 @@ struct RestartRequest {
 }
 
 impl Restart {
-    /// Requests a restart. The token of the set-up stays valid.
+    /// Requests a restart. The setup `token` remains valid afterward.
     pub(crate) fn request(&self, token: &str) {
         *self.0.token.lock() = Some(token.to_owned());
         self.0.requested.notify_one();
     }
 
-    /// Token of the set-up, if a restart was requested.
+    /// Returns the setup token if a restart has been requested.
     pub(crate) fn token(&self) -> Option<String> {
         self.0.token.lock().clone()
     }
@@ -64,7 +65,7 @@ impl Installation {
         }
     }
 
-    /// URL of the database, with the password masked.
+    /// Returns the database URL with its password redacted.
     fn database(&self) -> String {
         mask_url(&self.configuration.config.database.url)
     }
@@ -116,13 +117,13 @@ impl Install for Installation {
     }
 }
 
-/// Creates the first administrator if the configuration has a password for it, and no administrator exists.
+/// Creates the initial administrator if `first_admin.password` is set and no administrator exists yet.
 pub(crate) async fn create_first_admin(setup: &Setup, admin: &FirstAdmin) -> anyhow::Result<()> {
     let Some(password) = admin.password.clone().map(Password::new) else {
         return Ok(());
     };
     let created = setup.make_configured_owner(&admin.name, &password).await;
-    if let Some(account) = created.context("first_admin: the first administrator cannot be created")? {
+    if let Some(account) = created.context("first_admin: failed to create the first administrator")? {
         tracing::info!(account, "created the first administrator");
     }
     Ok(())

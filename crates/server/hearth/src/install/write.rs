@@ -1,4 +1,4 @@
-//! Adds settings to the configuration file. Its present text is not changed.
+//! Prepends the setup wizard's choices to the configuration file, preserving its existing contents.
 
 use std::{
     fs,
@@ -12,8 +12,10 @@ use logins::Written;
 
 use crate::config::{is_toml, to_toml};
 
-/// Inserts the lines at the beginning, before any table. If the file cannot be written, or would no longer be valid
-/// TOML, returns the lines for the administrator to add.
+/// Inserts the database URL and domain at the top of the file, before any table header.
+///
+/// If the file is not writable or would become invalid TOML, returns the lines so that the administrator can add them
+/// by hand.
 pub(super) fn add(path: PathBuf, database: &str, domain: Option<&str>) -> Written {
     let lines = lines(database, domain);
     match add_lines(&path, &lines) {
@@ -35,18 +37,18 @@ fn add_lines(path: &Path, lines: &str) -> Result<(), Text> {
     let before = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(text!("it cannot be read: {error}")),
+        Err(error) => return Err(text!("failed to read the file: {error}")),
     };
-    let text = format!("# Chosen when the server was set up.\n{lines}\n{before}");
+    let text = format!("# Added by the setup wizard.\n{lines}\n{before}");
     if !is_toml(&text) {
         return Err(text!(
-            "it already has a section [database]: add the address there, as url = …"
+            "the file already has a [database] section: add the URL there as url = …"
         ));
     }
-    replace(path, &text).map_err(|error| text!("it cannot be written: {error}"))
+    replace(path, &text).map_err(|error| text!("failed to write the file: {error}"))
 }
 
-/// Replaces the file atomically. Only its owner can read it, because it contains a password.
+/// Replaces the file atomically. The new file has mode 0600 because it contains a password.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let mut file = tempfile_in(directory.unwrap_or(Path::new(".")))?;
@@ -75,10 +77,10 @@ mod tests {
     use super::*;
 
     fn check(before: Option<&str>, expected: Result<&str, &str>) {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let path = directory.path().join("hearth.toml");
         if let Some(text) = before {
-            fs::write(&path, text).expect("it is written");
+            fs::write(&path, text).expect("failed to write the configuration");
         }
         let written = add(path.clone(), "postgres://h:p\"w@db/hearth", Some("chat.example.org"));
         let after = fs::read_to_string(&path).unwrap_or_default();
@@ -94,9 +96,9 @@ mod tests {
                     why.to_string().contains(words) && lines.starts_with("domain = "),
                     "{why}"
                 );
-                assert_eq!(after, before.unwrap_or_default(), "the file is unchanged");
+                assert_eq!(after, before.unwrap_or_default(), "the file should be unchanged");
             }
-            (written, expected) => panic!("{written:?}, not {expected:?}"),
+            (written, expected) => panic!("got {written:?}, expected {expected:?}"),
         }
     }
 

@@ -1,5 +1,6 @@
-//! Reads the measured metrics for `/metrics`. Anybody who reaches the port can ask for them, so all values come from
-//! memory: no request goes to the database or to another node.
+//! Collects the values for a `/metrics` scrape.
+//!
+//! The endpoint is unauthenticated, so every value comes from memory. A scrape never queries the database or a peer.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -23,7 +24,7 @@ use crate::node_metrics::{NodeMetrics, cpu_micros};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The parts of the server that have the values.
+/// The subsystems that a scrape reads from.
 struct Sources {
     node_metrics: Arc<NodeMetrics>,
     readiness: Arc<Readiness>,
@@ -42,7 +43,7 @@ struct Sources {
 }
 
 impl Startup<'_> {
-    /// Returns the function that writes `/metrics`.
+    /// Returns a closure that renders the `/metrics` page.
     pub(super) fn metrics_page(
         &self,
         services: &Services,
@@ -72,7 +73,7 @@ impl Startup<'_> {
 
 impl Sources {
     fn scrape(&self) -> Scrape {
-        // `failed_servers` keeps the summary up to date.
+        // The task that watches for failed nodes keeps this summary up to date.
         let (mut scrape, summary) = (Scrape::default(), self.clustering.last_summary());
         self.process(&mut scrape);
         self.xmpp(&mut scrape);
@@ -136,10 +137,10 @@ impl Sources {
 
     fn links(&self, scrape: &mut Scrape) {
         let mut links = self.host.membership().map(|it| it.stats().links).unwrap_or_default();
-        // A server that was started again may have two links for a moment. The newer one replaces the older one.
+        // A restarted peer can briefly have two links. Sort by node ID so that the newer link's values win.
         links.sort_by_key(|link| link.node);
         for link in links {
-            // Node IDs change with each start; names do not. A link has none before its first connection.
+            // Label by name, because node IDs change on every start. The name is unknown until the link first connects.
             let Some(hello) = &link.hello else { continue };
             let peer = hello.name.as_str();
             scrape.set_for(&base::metrics::LINK_UP, [peer], link.control_is_up && link.data_is_up);
@@ -173,7 +174,7 @@ impl Sources {
 
     fn certificates(&self, scrape: &mut Scrape) {
         let mut certificates = self.health.describe(&self.certificates);
-        // Of certificates with the same name, the one that ends first is set last.
+        // If several certificates share a name, the one that expires first is written last and wins.
         certificates.sort_by_key(|certificate| Reverse(certificate.not_after));
         for certificate in certificates {
             let name = [certificate.names.first().map_or("", String::as_str)];
@@ -230,7 +231,7 @@ impl Sources {
     }
 }
 
-/// Whole seconds since 1970.
+/// Converts to Unix time in whole seconds.
 fn timestamp(time: jiff::Timestamp) -> u64 {
     u64::try_from(time.as_second()).unwrap_or(0)
 }

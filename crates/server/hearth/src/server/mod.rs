@@ -1,13 +1,11 @@
-//! Start of the server. Each step builds on the earlier ones:
+//! Node startup. Each step depends on the previous ones:
 //!
-//! | step | look in |
-//! |---|---|
-//! | data directory | `DataDir` in the module `hearth::config` |
-//! | listeners | [`crate::listeners`] |
-//! | database, settings | `store` |
-//! | TLS, logins and integrations, from which the crate `assembly` builds the XMPP server | `xmpp` |
-//! | cluster membership | `node` |
-//! | everything that serves or maintains, each in its own task | `services`, `web_clients`, `metrics_page` |
+//! 1. Lock the data directory.
+//! 2. Bind the [listeners](crate::listeners).
+//! 3. Open the database and load the properties (`store`).
+//! 4. Set up TLS, authentication and integrations, and assemble the XMPP server (`xmpp`).
+//! 5. Start the cluster engine (`node`).
+//! 6. Spawn the service and maintenance tasks (`services`, `web_clients`, `metrics_page`).
 
 mod metrics_page;
 mod node;
@@ -43,7 +41,7 @@ use services::Startup;
 use store::Store;
 use xmpp::Xmpp;
 
-/// A started server. `lifecycle` has its later states.
+/// A running node. Readiness, reload and shutdown are implemented in `lifecycle`.
 pub(crate) struct Server {
     pub(crate) addresses: Addresses,
     pub(crate) node: assembly::Node,
@@ -58,7 +56,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts all parts of the server. Every address is bound before anything is served.
+    /// Starts all subsystems. Every listener is bound before any of them starts serving.
     pub(crate) async fn start(
         platform: &Platform,
         configuration: Configuration,
@@ -75,11 +73,12 @@ impl Server {
         let data_dir = DataDir::new(&config.data_dir);
         data_dir.create()?;
         let lock = data_dir.lock_for_server().await?;
-        // When clients can connect, commands can, too.
+        // Bind the control socket first, so that commands can connect as soon as clients can.
         let control =
-            ControlServer::bind(&data_dir.control_socket()).context("the control socket cannot be created")?;
-        // The listeners come before the database. Otherwise a start that fails because an address is in use would leave
-        // an empty database, and later commands would use it.
+            ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
+
+        // Bind the listeners before opening the database. Otherwise a port conflict would leave behind an empty
+        // database that later commands would pick up.
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let mut listeners = Listeners::bind(config, &limiter)?;
         let store = Store::open(platform, &configuration, data_dir).await?;
@@ -89,7 +88,8 @@ impl Server {
             .apply(move |values| configured.set_limits(connection_limits(values)));
         listeners
             .configure(&store.settings.read())
-            .context("the listeners cannot be configured")?;
+            .context("failed to configure the listeners")?;
+
         let xmpp = Xmpp::build(platform, &configuration, &store, &limiter).await?;
         let addresses = listeners.addresses.clone();
         let node = Node::start(platform, config, &store, &xmpp, &limiter, &logs).await?;
@@ -109,9 +109,9 @@ impl Server {
         );
 
         let background = node.core.background.clone();
-        // `/readyz` is served before the tasks that keep it up to date have run.
+        // Set the initial state here, because `/readyz` can be queried before the tasks that update it have run.
         let readiness = Arc::<Readiness>::default();
-        readiness.set_not_ready("server", "it is starting");
+        readiness.set_not_ready("server", "starting");
         maintenance::report_membership(&readiness, node.core.cluster.status().member_status);
         let startup = Startup {
             configuration: &configuration,
@@ -126,6 +126,7 @@ impl Server {
             last_backup: Arc::default(),
             background: &background,
         };
+
         let pins_changed = Arc::new(Notify::new());
         startup.serve_file_proxy(listeners.proxy65);
         let services = Arc::new(startup.services());
@@ -135,7 +136,8 @@ impl Server {
         startup.watch_secret_key(&pins_changed).await;
         startup.serve_at_hosts(UploadService::PREFIX, UploadService::new(links.files.clone()));
         startup.watch_settings(&pins_changed);
-        // Clients come last: those that connect at once must find all services.
+
+        // Accept clients last, so that every service is available to the very first connection.
         node.core.serve_clients(listeners.c2s, listeners.c2s_tls);
         node.core.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         node.core.serve_components(listeners.components);
@@ -170,7 +172,8 @@ impl Server {
     }
 }
 
-/// Limits on connections. HTTP proxies have no limit per address, because their clients have.
+/// Reads the connection limits. Trusted networks are exempt from the per-IP limit, as are HTTP proxies, whose clients
+/// are limited individually.
 fn connection_limits(values: &base::settings::Values) -> ConnectionLimits {
     let mut limits: ConnectionLimits = values.read();
     limits

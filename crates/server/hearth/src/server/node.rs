@@ -1,4 +1,4 @@
-//! This server as a node of the cluster. A server without clustering is a node, too, but stands alone.
+//! Starts the cluster engine and registers the node's RPC handlers. A standalone node goes through the same steps.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     waits::Waits,
 };
 
-/// Cluster membership and metrics of this node.
+/// The cluster node, together with its monitors and job runner.
 pub(super) struct Node {
     pub(super) core: assembly::Node,
     pub(super) failed_logins: FailedLogins,
@@ -29,7 +29,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Starts the cluster. The router is standalone until this node has joined.
+    /// Starts the cluster engine. The router runs standalone until this node has joined.
     pub(super) async fn start(
         platform: &Platform,
         config: &Config,

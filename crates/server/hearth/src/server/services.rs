@@ -1,4 +1,4 @@
-//! Everything that serves clients and administrators, and the maintenance of the server. Each runs in its own task.
+//! Spawns the tasks that serve clients and administrators, the scheduled jobs, and the health monitors.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -36,7 +36,7 @@ use crate::{
     systemd, wiring,
 };
 
-/// The parts built so far, from which the services are started.
+/// The subsystems built by earlier startup steps, which the services depend on.
 pub(super) struct Startup<'a> {
     pub(super) configuration: &'a Configuration,
     pub(super) store: &'a Store,
@@ -51,7 +51,7 @@ pub(super) struct Startup<'a> {
     pub(super) background: &'a Background,
 }
 
-/// Parts of the console that other services use.
+/// Handles created along with the admin console that later startup steps need.
 pub(super) struct Console {
     pub(super) setup: Setup,
     pub(super) restart: Restart,
@@ -60,7 +60,7 @@ pub(super) struct Console {
 }
 
 impl Startup<'_> {
-    /// Serves the proxy for files between clients, if it has an address.
+    /// Starts the SOCKS5 file transfer proxy (XEP-0065) if it has any listeners.
     pub(super) fn serve_file_proxy(&self, listeners: Vec<Listener>) {
         let Some(first) = listeners.first() else { return };
         let proxy = Proxy::new(
@@ -81,7 +81,7 @@ impl Startup<'_> {
         self.serve_at_hosts(Proxy::PREFIX, proxy);
     }
 
-    /// Creates all operations for administrators.
+    /// Builds the services behind all administrative operations.
     pub(super) fn services(&self) -> Services {
         let Self { store, xmpp, node, .. } = self;
         wiring::services(wiring::ServiceParts {
@@ -140,7 +140,7 @@ impl Startup<'_> {
         }
     }
 
-    /// Answers the challenges of certificate authorities.
+    /// Serves ACME http-01 challenges.
     pub(super) fn answer_challenges(&self, services: &Services, listeners: Vec<TcpListener>) {
         let challenges = certificates::challenge_router(services.subsystem::<Acme>().clone());
         for listener in listeners {
@@ -150,7 +150,7 @@ impl Startup<'_> {
         }
     }
 
-    /// Serves the console, the REST API and the monitoring pages.
+    /// Serves the admin console, the REST API and the monitoring endpoints.
     pub(super) async fn serve_console(
         &self,
         services: &Arc<Services>,
@@ -165,7 +165,8 @@ impl Startup<'_> {
             Arc::new(Installation::new(self.configuration, self.addresses, restart.clone())),
             process::setup_token(),
         );
-        // Before `/readyz` answers: whoever waits for it may log in at once.
+        // Create the administrator before serving `/readyz`, because automation may log in as soon as the node is
+        // ready.
         install::create_first_admin(&setup, &self.configuration.config.first_admin).await?;
         xmpp.commands.serve(Arc::clone(services));
 
@@ -186,6 +187,7 @@ impl Startup<'_> {
         let encrypted = pages(Channel::Tls)
             .nest(::api::PREFIX, api(::api::ListenerScope::Anywhere))
             .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::Anywhere));
+
         let tls = console::tls(&xmpp.certificates, &store.settings.read())?;
         for (listeners, tls, pages) in [(plain_listeners, None, plain), (tls_listeners, Some(tls), encrypted)] {
             for listener in listeners {
@@ -209,8 +211,8 @@ impl Startup<'_> {
         }
     }
 
-    /// Checks the encryption key now and periodically, and reports the result in `/readyz` and the warnings. Notifies
-    /// `changed` when the settings must be read again.
+    /// Checks the encryption key now and periodically, and reports the result in `/readyz` and the health warnings.
+    /// Notifies `changed` when the properties must be reloaded.
     pub(super) async fn watch_secret_key(&self, changed: &Arc<Notify>) {
         const PART: &str = ops::server::KEY_TOPIC.0;
         let readiness = Arc::clone(&self.readiness);
@@ -219,7 +221,7 @@ impl Startup<'_> {
             health.set_key_status(&status);
             match status {
                 KeyStatus::Ready => readiness.set_ready(PART),
-                KeyStatus::Awaited => readiness.set_not_ready(PART, "this server is waiting for it"),
+                KeyStatus::Awaited => readiness.set_not_ready(PART, "this node is waiting for the key"),
                 KeyStatus::Failed(why) => readiness.set_not_ready(PART, why.to_string()),
             }
         };
@@ -244,15 +246,15 @@ impl Startup<'_> {
         });
     }
 
-    /// Serves a service at a subdomain of each host.
+    /// Registers `service` under a subdomain of every host.
     pub(super) fn serve_at_hosts(&self, prefix: &'static str, service: Arc<dyn router::Service>) {
         let services = HostServices::new(prefix, service, &self.xmpp.server.router);
         let domains = Arc::clone(&self.xmpp.certificate_manager.domains);
-        // Changes of hosts come like those of properties.
+        // Host changes trigger the same callback as property changes.
         self.store.settings.apply(move |_| services.serve(&domains.load()));
     }
 
-    /// Applies changed properties and hosts to the running parts.
+    /// Spawns the task that applies property and host changes at runtime.
     pub(super) fn watch_settings(&self, pins_changed: &Arc<Notify>) {
         let Self {
             store,
@@ -273,7 +275,7 @@ impl Startup<'_> {
         background.spawn(|stop| watch.run(background.tasks.clone(), stop));
     }
 
-    /// Starts all jobs, most of them once this server is active.
+    /// Starts the scheduled jobs. All but certificate installation wait until the fence opens.
     fn start_jobs(&self, services: &Arc<Services>) {
         let Self {
             store,
@@ -319,6 +321,7 @@ impl Startup<'_> {
         jobs.extend(services.jobs());
         jobs.push(certificates::expiry_job(services));
         background.spawn(|stop| statistics.finish(stop));
+
         let (runner, clustering, Background { stop, tasks }) = (
             node.jobs.clone(),
             services.clustering.clone(),
@@ -335,7 +338,9 @@ impl Startup<'_> {
             .into_iter()
             .map(|job| job.woken_by(store.storage.clock().resumptions()))
             .collect();
-        // A server that cannot join its cluster needs its certificates, too: for its console, and for its first clients.
+
+        // Install certificates even if the node cannot join its cluster, since the admin console and the first clients
+        // need them.
         runner.start(vec![shared.job(changes())], is_senior.clone(), &tasks, &stop);
         background.spawn_until_stopped(async move {
             fence.opened().await;
@@ -343,7 +348,7 @@ impl Startup<'_> {
         });
     }
 
-    /// Starts the jobs, and the tasks that watch this server.
+    /// Starts the scheduled jobs and the monitoring tasks.
     pub(super) fn maintain(
         &self,
         services: &Arc<Services>,
@@ -371,6 +376,7 @@ impl Startup<'_> {
             .follow_cluster(&xmpp.server.router, &node.core.cluster);
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(services);
+
         background.spawn_until_stopped(node.health.clone().run(
             crate::deployment::listeners(&configuration.config),
             xmpp.certificate_manager.clone(),
@@ -397,6 +403,7 @@ impl Startup<'_> {
             Arc::clone(&node.core.cluster),
             node.health.clone(),
         ));
+
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));

@@ -1,4 +1,4 @@
-//! The database, with the hosts and settings read from it at the start.
+//! Opens the database and loads the hosts and properties at startup.
 
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ pub(super) struct Store {
     pub(super) token_pepper: KeyPepper,
     pub(super) properties: Properties,
     pub(super) pins: Arc<ArcSwap<Pins>>,
-    /// Version of the properties that `settings` had at the start.
+    /// The property version that `settings` was initially loaded from.
     pub(super) properties_version: i64,
     pub(super) settings: Current,
 }
 
 impl Store {
-    /// Opens the database. The caller has locked the data directory.
+    /// Opens the database. The caller must hold the data directory lock.
     pub(super) async fn open(
         platform: &Platform,
         configuration: &Configuration,
@@ -43,7 +43,8 @@ impl Store {
     ) -> anyhow::Result<Self> {
         let config = &configuration.config;
         let options = storage::Options {
-            // No other process changes the accounts: while the directory is locked, commands use the control socket.
+            // Caching is safe for a database inside the data directory: while the lock is held, commands go through the
+            // control socket, so no other process modifies accounts.
             cache_logins: config.database.is_in(&config.data_dir),
             ..config.storage_options()
         };
@@ -51,6 +52,7 @@ impl Store {
         storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);
+
         let key = config.key_file().of_server();
         let sealing = key.sealing(&storage);
         let (properties, pins) = configuration.properties(&storage, &sealing);

@@ -1,5 +1,5 @@
-//! Serves everything at the address for browsers: WebSocket and BOSH, uploaded files, the pages of invitations, the
-//! chat page, and the start page.
+//! Serves the public HTTP listeners: WebSocket, BOSH, uploaded files, invitations, the account portal, the web client
+//! and the start page.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -13,7 +13,7 @@ use super::services::Startup;
 use crate::provider_file::HostProviderFiles;
 
 impl Startup<'_> {
-    /// Accepts web clients under the same conditions as others.
+    /// Starts the public HTTP listeners. Like c2s listeners, they accept connections only once the fence has opened.
     pub(super) fn serve_web_clients(
         &self,
         services: &Arc<Services>,
@@ -23,7 +23,7 @@ impl Startup<'_> {
         let Self { store, xmpp, .. } = self;
         let settings = TlsSettings {
             alpn: vec![b"http/1.1".to_vec()],
-            // Browsers would ask their users for one.
+            // Requesting a client certificate would make browsers prompt the user.
             ask_for_certificate: false,
             ..store.settings.read()
         };
@@ -39,6 +39,7 @@ impl Startup<'_> {
             ..values.read()
         });
         let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));
+
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
             let user_pages = ::console::invite_pages(Arc::clone(&self_service), channel, tasks)

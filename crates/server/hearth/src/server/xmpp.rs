@@ -1,4 +1,5 @@
-//! The production parts of the XMPP server: certificates, authentication backends, integrations and ad-hoc commands.
+//! Builds the XMPP server with its production dependencies: certificates, authentication backends, integrations and
+//! ad-hoc commands.
 
 use std::sync::Arc;
 
@@ -13,10 +14,10 @@ use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, 
 use super::store::Store;
 use crate::{config::Configuration, statistics::MessageCounts, wiring};
 
-/// Application protocol of streams between servers with direct TLS (XEP-0368 §2.2).
+/// ALPN protocol ID for s2s over direct TLS (XEP-0368 §2.2).
 const SERVER_ALPN: &[u8] = b"xmpp-server";
 
-/// The XMPP parts of the server. They serve no clients yet.
+/// The assembled XMPP server and related subsystems, before any connections are accepted.
 pub(super) struct Xmpp {
     pub(super) server: Server,
     pub(super) certificates: Arc<Certificates>,
@@ -25,9 +26,9 @@ pub(super) struct Xmpp {
     pub(super) sources: Arc<auth_backends::Sources>,
     pub(super) integrations: Arc<integrations::Integrations>,
     pub(super) event_node: integrations::EventNode,
-    /// Ad-hoc commands. They are served once the console's services exist.
+    /// Ad-hoc commands, which become available once the administrative services are built.
     pub(super) commands: Arc<adhoc::Commands>,
-    /// Messages for the statistics of the hosts.
+    /// Message counters for the per-host statistics.
     pub(super) message_counts: Arc<MessageCounts>,
     pub(super) room_settings: muc::LiveSettings,
     pub(super) bosh: Arc<Bosh>,
@@ -59,9 +60,10 @@ impl Xmpp {
             &certificate_manager,
             settings,
         );
-        // Logins to accounts that do not exist imitate these counts. A job reads them again.
+        // Fake credentials for nonexistent accounts mimic the real SCRAM iteration counts. A scheduled job refreshes
+        // them.
         if let Err(error) = authenticator.refresh_fake_credentials().await {
-            tracing::warn!(%error, "could not read the iteration counts of passwords; retrying");
+            tracing::warn!(%error, "failed to read SCRAM iteration counts; will retry");
         }
 
         let (config, storage) = (&configuration.config, &store.storage);
@@ -73,7 +75,7 @@ impl Xmpp {
             &certificate_manager,
             settings,
         );
-        let integrations = integrations.await.context("the webhooks and rules cannot be read")?;
+        let integrations = integrations.await.context("failed to load webhooks and rules")?;
         let commands = Arc::new(adhoc::Commands::default());
         let message_counts = Arc::new(MessageCounts::default());
         let room_settings: muc::LiveSettings = settings.live();
@@ -124,7 +126,8 @@ impl Xmpp {
     }
 }
 
-/// Derives the secret of dialback keys from the key for secrets. So a copy of the database cannot speak for this server.
+/// Derives the dialback secret from the encryption key, so that a copy of the database is not enough to impersonate
+/// this server.
 fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
     Box::new(move || {
         let pepper = pepper.clone();
@@ -132,7 +135,8 @@ fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
     })
 }
 
-/// TLS for streams of other servers and to them. Public authorities are trusted there: they check who has a domain.
+/// Builds the TLS configuration for inbound and outbound s2s streams. Public CAs are trusted here, since they validate
+/// domain ownership.
 fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Certificates>) -> anyhow::Result<s2s::Tls> {
     let server = TlsSettings {
         alpn: vec![SERVER_ALPN.to_vec()],

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use crate::{home::Home, stream::Stream};
 
-/// Addresses of all accounts.
+/// Returns the JIDs of all accounts.
 pub(crate) fn jids(home: &Home) -> Vec<String> {
     let listed = home.hearth(&["account", "list", "--json"]).json();
     listed
@@ -105,13 +105,13 @@ fn accounts_are_managed_through_a_running_server() {
     check_account_commands(&home);
     assert!(
         home.read("log").contains("an account was added actor=local:"),
-        "the server itself did it"
+        "the server should have handled the command"
     );
     server.stop();
     assert_eq!(jids(&home), ["alice@localhost"]);
 }
 
-/// Cached logins must not accept an old password, nor a locked or deleted account.
+/// The login cache must not accept an old password or a locked or deleted account.
 #[test]
 fn account_changes_apply_to_the_next_login() {
     let home = Home::with_database();
@@ -193,7 +193,7 @@ fn errors_have_a_message_and_the_right_exit_status() {
             1,
             "or allow names that look alike (--allow-lookalike)",
         ),
-        // Without a terminal or a flag there is no password, but the address comes first.
+        // No password is available in these cases, but the JID is validated first.
         (
             vec!["account", "add", "alice@localhost"],
             "",
@@ -269,7 +269,7 @@ fn exported_accounts_can_be_imported_on_another_server() {
 #[test]
 fn many_accounts_can_be_imported_through_a_running_server() {
     let home = Home::with_database();
-    // More than one batch. Most lines have keys already, so that the test does not measure PBKDF2.
+    // Spans several batches. Most lines carry precomputed SCRAM keys, so that PBKDF2 does not dominate the test.
     home.add_account("model@localhost");
     let model = home.hearth(&["account", "export"]).done();
     let line = |number| match number {
@@ -359,7 +359,7 @@ fn an_account_is_exported_and_imported_as_an_xep0227_document() {
     );
     from.hearth(&["account", "export", "--xep0227", "nobody@localhost"])
         .failed(1, "there is no account nobody@localhost");
-    // Import works through a running server too, and recognises XML and lines of JSON.
+    // Import also works through a running server, and detects whether the input is XML or JSON Lines.
     let server = to.start(&[]);
     to.hearth_with(&["account", "import"], &[], &document).done();
     to.hearth_with(&["account", "import"], &[], &document)
@@ -373,7 +373,7 @@ fn an_account_is_exported_and_imported_as_an_xep0227_document() {
 #[test]
 fn import_stops_early_if_the_file_has_no_accounts() {
     let home = Home::with_database();
-    // An endless file without lines.
+    // Infinite input with no newlines.
     home.hearth(&["account", "import", "/dev/zero"])
         .failed(1, "this is no file of accounts");
     let bad = "=cmd|'/C calc'!A0\n";

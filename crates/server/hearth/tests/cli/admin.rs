@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use crate::home::Home;
 
-/// Addresses of the administrators, with their roles and hosts.
+/// Returns `[jid, role, host]` for each administrator.
 fn roles(home: &Home) -> Value {
     let listed = home.hearth(&["admin", "list", "--json"]).json();
     let rows = listed.as_array().unwrap().iter();

@@ -15,7 +15,7 @@ fn a_destroyed_server_comes_back_from_its_backup() {
     home.write("hearth.toml", "[properties]\nc2s.tls_required = false\n");
     let server = home.start(&[]);
     home.add_account("alice@localhost");
-    // A secret, which only the key in the backup can decrypt.
+    // Store a secret that only the encryption key in the backup can decrypt.
     home.hearth(&["property", "set", "files.s3_secret", "Calliope"]).done();
     let certificate = home.read("data/certs/localhost.crt");
     let told = home.hearth(&["backup", "backup.tar.gz"]).done();

@@ -6,7 +6,7 @@ use crate::home::{Home, Outcome};
 
 const FILE: &str = "turnserver.conf";
 
-/// A server whose coturn runs in a container. The addresses of this machine then do not matter.
+/// Simulates coturn running in a container, so that the test does not depend on this machine's IP addresses.
 fn home() -> Home {
     let home = Home::with_database();
     home.write("addresses", "10.0.0.5 172.17.0.1 \n");

@@ -5,7 +5,7 @@ use crate::{
     home::{Home, Outcome},
 };
 
-/// Level of the finding whose message contains `words`.
+/// Returns the level of the finding whose message contains the given text.
 #[track_caller]
 fn level(outcome: &Outcome, words: &str) -> String {
     let findings: Value = serde_json::from_str(&outcome.out).unwrap();
@@ -14,13 +14,13 @@ fn level(outcome: &Outcome, words: &str) -> String {
         .unwrap()
         .iter()
         .find(|finding| finding["message"].as_str().unwrap().contains(words));
-    found.unwrap_or_else(|| panic!("nothing says {words:?}: {findings:#}"))["level"]
+    found.unwrap_or_else(|| panic!("no finding contains {words:?}: {findings:#}"))["level"]
         .as_str()
         .unwrap()
         .to_owned()
 }
 
-/// Flags for free ports.
+/// Flags that bind every listener to an ephemeral port.
 pub(crate) const PORTS: [&str; 18] = [
     "--c2s-listen",
     "127.0.0.1:0",
@@ -65,16 +65,16 @@ fn check_finds_no_errors_before_the_first_start() {
         level(&outcome, "localhost is a private name that only this machine"),
         "warning"
     );
-    assert!(!home.path("data").exists(), "the check changes nothing");
+    assert!(!home.path("data").exists(), "check should not create anything");
     assert!(
         home.hearth(&["check"]).out.contains("file limit"),
-        "without --json the output is text"
+        "the output should be text without --json"
     );
 }
 
 #[test]
 fn a_data_directory_that_cannot_be_created_is_an_error() {
-    // Nobody can create files there, not even root.
+    // Not even root can create files in `/proc`.
     let outcome = check(&Home::new(), &["--data-dir", "/proc/hearth"]);
     for missing in ["/proc/hearth", "/proc/hearth/hearth.db"] {
         assert_eq!(level(&outcome, &format!("{missing} cannot be created: ")), "error");

@@ -52,7 +52,7 @@ fn a_file_that_pins_clustering_on_with_sqlite_cannot_be_used() {
         assert_eq!(outcome.status, 2, "{outcome:?}");
         assert!((outcome.err + &outcome.out).contains(&words), "{command:?}");
     }
-    assert!(!home.path("data").exists(), "nothing was started");
+    assert!(!home.path("data").exists(), "nothing should have been started");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn check_requires_a_free_cluster_port_if_clustering_is_on() {
     let port = taken.local_addr().unwrap().port().to_string();
     let check = || check(&home, database.url(), &port);
     let words = format!("no port free in {port} (cluster.ports)");
-    assert!(!check().out.contains("cluster.ports"), "clustering is off");
+    assert!(!check().out.contains("cluster.ports"), "the port should be ignored while clustering is disabled");
 
     create_database(database.url());
     let environment = [("HEARTH_DATABASE__URL", database.url())];

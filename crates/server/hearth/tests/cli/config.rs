@@ -13,7 +13,7 @@ fn only_the_command_that_runs_a_server_shows_its_options() {
         assert_eq!(help(arguments).contains("--c2s-listen"), expected, "{arguments:?}");
     }
     assert_eq!(help(&["host", "list", "--help"]), help(&["host", "list", "-h"]));
-    // Hidden options work, too.
+    // Hidden flags are still accepted.
     home.hearth(&["host", "list", "--data-dir", "elsewhere"])
         .failed(1, "elsewhere/hearth.db");
 }
@@ -85,7 +85,7 @@ fn show_prints_the_origin_of_each_value() {
     assert!(!home.hearth(&["config", "show"]).done().contains("hunter2"));
 }
 
-/// Every user of the machine can read the arguments of a process.
+/// A process's arguments are visible to every user on the machine.
 #[test]
 fn a_secret_cannot_be_given_as_a_flag() {
     for flag in ["--database-url", "--secret-key", "--cluster-secret"] {

@@ -8,14 +8,14 @@ use rustls::{ServerConfig, ServerConnection, crypto::aws_lc_rs, pki_types::Priva
 
 use crate::home::{Home, Outcome};
 
-/// A server that behaves like PostgreSQL with TLS, up to the end of the TLS handshake.
+/// A fake PostgreSQL server that goes no further than the TLS handshake.
 struct DatabaseServer {
     port: u16,
     certificate: String,
 }
 
 impl DatabaseServer {
-    /// Starts a server with a self-signed certificate for this name.
+    /// Starts a server with a self-signed certificate for `name`.
     fn start(name: &str) -> Self {
         let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -29,10 +29,10 @@ impl DatabaseServer {
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
             while let Ok((mut stream, _)) = listener.accept() {
-                // SSLRequest: length and code. The answer S means yes.
+                // Read the 8-byte SSLRequest (length and code) and accept it with `S`.
                 if stream.read_exact(&mut [0; 8]).is_ok() && stream.write_all(b"S").is_ok() {
                     let mut connection = ServerConnection::new(Arc::clone(&config)).unwrap();
-                    // Fails if the client refuses the certificate.
+                    // Fails if the client rejects the certificate.
                     let _ = connection.complete_io(&mut stream);
                 }
             }
@@ -60,7 +60,7 @@ fn the_certificate_of_a_database_server_must_be_trusted() {
 
     let file = home.write("ca.pem", &server.certificate);
     let trusted = format!("sslmode=verify-full&sslrootcert={}", file.display());
-    // The connection is encrypted now, but there is no database behind it.
+    // The handshake now succeeds, so the error comes from the missing database.
     server
         .list_accounts(&home, &trusted)
         .failed(1, "the database is not available");

@@ -20,7 +20,7 @@ fn the_first_administrator_is_created_once() {
     assert_eq!(
         home.hearth(&["account", "export"]).done(),
         accounts,
-        "with the same keys"
+        "the credentials should be unchanged"
     );
 }
 

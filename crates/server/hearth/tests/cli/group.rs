@@ -8,7 +8,7 @@ fn members(home: &Home, group: &str) -> Vec<(Value, Value)> {
     rows.map(|row| (row["jid"].clone(), row["is_admin"].clone())).collect()
 }
 
-/// Creates, fills, shares and deletes groups. Works with and without a running server.
+/// Creates, populates, shares and deletes groups. Works with and without a running server.
 fn check_group_commands(home: &Home) {
     for name in ["alice", "bob", "carol"] {
         home.add_account(&format!("{name}@localhost"));

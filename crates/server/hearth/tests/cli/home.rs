@@ -1,4 +1,4 @@
-//! Temporary directory for running the program, with servers that are stopped at the end of the test.
+//! Test harness that runs the binary in a temporary directory and kills any remaining servers when the test ends.
 
 use std::{
     fs::File,
@@ -16,7 +16,7 @@ use serde_json::Value;
 use storage::{Options, Storage};
 use tempfile::TempDir;
 
-/// A server ends after this time, even if its test hangs or is killed.
+/// Servers are killed after this long, so that a hung or killed test cannot leak them.
 const MAX_SECONDS: &str = "120";
 
 /// Temporary working directory of a test.
@@ -47,7 +47,7 @@ impl Home {
         }
     }
 
-    /// A directory with an empty database, as after the first start of a server.
+    /// Creates a directory with an initialized but empty database, as if the server had run once.
     pub(crate) fn with_database() -> Self {
         let home = Self::new();
         std::fs::create_dir(home.path("data")).unwrap();
@@ -80,7 +80,7 @@ impl Home {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a `hearth` command to completion.
     pub(crate) fn hearth(&self, arguments: &[&str]) -> Outcome {
         self.hearth_with(arguments, &[], "")
     }
@@ -111,7 +111,7 @@ impl Home {
         self.spawn(["127.0.0.1:0"; 3], &[], environment)
     }
 
-    /// Starts a server on these addresses: for STARTTLS, direct TLS and monitoring.
+    /// Starts a server on the given STARTTLS, direct TLS and admin socket addresses.
     pub(crate) fn start_on(&self, addresses: [&str; 3], arguments: &[&str]) -> Server<'_> {
         self.spawn(addresses, arguments, &[])
     }
@@ -157,7 +157,9 @@ impl Home {
             .stdin(Stdio::null())
             .spawn()
             .unwrap();
-        // The startup message comes last. If there are no accounts yet, more lines follow that of the certificate.
+
+        // The banner is printed once the server is ready. It ends at the certificate line, unless there are no accounts
+        // yet.
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut startup_message = String::new();
         while !startup_message.contains("\n  certificate ") {
@@ -174,9 +176,9 @@ impl Home {
             ready,
         };
         if server.has_no_accounts() {
-            // The last line tells how to add one.
+            // Read on to the hint about adding an account.
             while !server.startup_message.contains(" account add ") {
-                let line = lines.next().expect("the message has a last line").unwrap();
+                let line = lines.next().expect("the startup banner ended early").unwrap();
                 server.startup_message.push_str(&(line + "\n"));
             }
         }
@@ -185,7 +187,7 @@ impl Home {
     }
 }
 
-/// Creates the tables of a database, which only a server does.
+/// Creates the database schema, which normally only the server does.
 pub(crate) fn create_database(url: &str) {
     block_on(async {
         let storage = Storage::open(&Options::new(url)).await.unwrap();
@@ -193,7 +195,7 @@ pub(crate) fn create_database(url: &str) {
     });
 }
 
-/// Waits for the result of an async function.
+/// Runs a future to completion on a new runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.unwrap().block_on(work)
@@ -206,7 +208,7 @@ fn finish(command: &mut Command, input: &str) -> Outcome {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // Some commands close their input without reading it; that is no error.
+    // Ignore broken pipes, since some commands never read their input.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     let output = child.wait_with_output().unwrap();
     Outcome {
@@ -217,7 +219,7 @@ fn finish(command: &mut Command, input: &str) -> Outcome {
 }
 
 impl Outcome {
-    /// Returns the output; panics if the command failed.
+    /// Asserts that the command succeeded and returns its standard output.
     #[track_caller]
     pub(crate) fn done(self) -> String {
         assert_eq!(self.status, 0, "{self:?}");
@@ -229,11 +231,11 @@ impl Outcome {
         serde_json::from_str(&self.done()).unwrap()
     }
 
-    /// Checks the exit status and a part of the error message.
+    /// Asserts the exit status and that standard error contains the given text.
     #[track_caller]
     pub(crate) fn failed(&self, status: i32, words: &str) {
         assert_eq!(self.status, status, "{self:?}");
-        assert!(self.err.contains(words), "{self:?} does not say {words:?}");
+        assert!(self.err.contains(words), "{self:?} does not contain {words:?}");
     }
 }
 
@@ -255,7 +257,7 @@ impl Server<'_> {
         kill(Pid::from_raw(self.pid()), signal).unwrap();
     }
 
-    /// Returns the HTTP response of the admin listener.
+    /// Sends a GET request to the admin listener and returns the raw response.
     pub(crate) fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(self.address("admin")).unwrap();
         write!(
@@ -268,7 +270,7 @@ impl Server<'_> {
         answer
     }
 
-    /// Waits until the server has ended; returns the exit status.
+    /// Waits for the server to exit and returns its exit code.
     pub(crate) fn end(mut self) -> Option<i32> {
         self.child.wait().unwrap().code()
     }
@@ -279,7 +281,7 @@ impl Server<'_> {
         let home = self.home;
         let (status, log) = (self.end(), home.read("log"));
         assert_eq!(status, Some(0), "{log}");
-        // From a connection to the database that is used longer than the threads that opened it.
+        // tokio reports this when a database connection outlives the runtime that opened it.
         assert!(!log.contains("it is being shutdown"), "{log}");
     }
 }

@@ -3,7 +3,7 @@ use crate::home::Home;
 #[test]
 fn hosts_are_added_disabled_and_deleted() {
     let home = Home::with_database();
-    // `--domain` is a setting, and no command takes its own argument for it.
+    // `--domain` is a configuration flag and must not be confused with the command's own domain argument.
     home.hearth(&["host", "add", "x.test", "--domain", "y.test"]).done();
     let hosts = home.hearth(&["host", "list", "--json"]).json();
     assert_eq!([&hosts[0]["domain"], &hosts[1]["domain"]], ["y.test", "x.test"]);

@@ -1,8 +1,8 @@
-//! `hearth account import` with XEP-0227 documents: their files, their size, and what is told about them.
+//! `hearth account import` with XEP-0227 documents: includes, large inputs and the import report.
 
 use crate::{account::jids, home::Home};
 
-/// Elements of XEP-0227 declare these namespaces.
+/// Namespace declarations for XEP-0227 root elements.
 const NAMESPACES: &str = "xmlns='urn:xmpp:pie:0' xmlns:xi='http://www.w3.org/2001/XInclude'";
 
 #[test]
@@ -79,7 +79,7 @@ fn a_document_includes_only_files_of_its_own_directory() {
 #[test]
 fn an_account_that_the_server_refuses_does_not_stop_others() {
     let home = Home::with_database();
-    // The server accepts no request with an inclusion. The command line replaces only those of the first file.
+    // The server rejects requests that contain an include, and the CLI does not expand this nested one.
     home.write("part.xml", &format!("<xi:include {NAMESPACES} href='other.xml'/>"));
     let bob = "<user name='bob' password='x'><xi:include href='part.xml'/></user>";
     let users = format!("<user name='alice' password='x'/>{bob}<user name='carol' password='x'/>");
@@ -108,7 +108,7 @@ fn a_document_can_be_larger_than_a_request() {
         "large.xml",
         &format!("<server-data {NAMESPACES}><host jid='localhost'>{accounts}</host></server-data>"),
     );
-    // Several files, as Prosody writes them.
+    // Prosody exports to multiple files.
     home.write(
         "small.xml",
         &format!("<server-data {NAMESPACES}><host jid='localhost'><user name='a' password='x'/></host></server-data>"),
@@ -132,7 +132,7 @@ fn an_export_of_openfire_is_imported() {
     let users = user("joe", "joepwd", "sally@localhost") + &user("sally", "sally", "joe@localhost");
     let file = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\n<Openfire>{users}\n</Openfire>\n");
     home.write("openfire.xml", &file);
-    // Openfire writes the name if it does not know the password.
+    // Openfire exports the username in place of a password that it does not know.
     let told = home.hearth(&["account", "import", "openfire.xml"]).done();
     let left_out = "left out of sally@localhost: the password, because it is the same as the account name";
     assert!(told.contains("added: 2") && told.contains(left_out), "{told}");
@@ -179,12 +179,12 @@ fn a_message_archive_is_imported_and_exported() {
         let expected: Vec<_> = (10..60).map(|number: u32| number.to_string()).collect();
         assert_eq!(bodies, expected, "{exported}");
         assert!(exported.contains("stamp='2025-02-03T04:05:10Z'"), "{exported}");
-        // An existing account does not change, and does not get the messages twice.
+        // Importing again must leave the account unchanged and not duplicate its messages.
         home.hearth_with(&["account", "import", "--skip-existing"], &[], &input)
             .done();
     }
     let records = home.hearth(&["account", "export", "--host", "localhost"]).done();
-    assert!(!records.contains("\"lock\""), "people can log in: {records}");
+    assert!(!records.contains("\"lock\""), "imported accounts should not be locked: {records}");
 }
 
 #[test]

@@ -2,7 +2,7 @@ use serde_json::json;
 
 use crate::home::Home;
 
-/// Makes, lists and revokes invitations. Works with and without a running server.
+/// Creates, lists and revokes invitations. Works with and without a running server.
 fn check_invitation_commands(home: &Home) {
     home.add_account("alice@localhost");
     let contact = ["invite", "--contact", "alice@localhost", "--uses", "3", "--json"];

@@ -82,7 +82,7 @@ fn the_ready_file_has_the_addresses_of_all_listeners() {
         );
         std::net::TcpStream::connect(address).unwrap();
     }
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(server.pid()), None).expect("the process still exists");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(server.pid()), None).expect("the process should still be running");
     server.stop();
 }
 
@@ -107,7 +107,7 @@ fn a_second_server_on_the_same_data_is_refused() {
             server.pid()
         ),
     );
-    assert!(server.get("/readyz").contains("200 OK"), "the first server continues");
+    assert!(server.get("/readyz").contains("200 OK"), "the first server should be unaffected");
     server.stop();
     home.start(&[]).stop();
 }
@@ -189,7 +189,7 @@ fn health_succeeds_only_while_a_server_runs() {
     home.hearth(&["health"]).failed(1, "not ready: no server answers");
 }
 
-/// PostgreSQL reports with a notice that the tables exist. The log leaves it out, but not the line after it.
+/// PostgreSQL emits a notice when the tables already exist. Filtering it out must not swallow the next log line.
 #[test]
 #[ignore = "needs a database server"]
 fn a_start_with_existing_tables_is_logged() {
@@ -217,7 +217,7 @@ fn sigterm_closes_streams_and_writes_the_last_messages_to_disk() {
             "<message to='bob@localhost' type='chat' id='m{number}'><body>{number}</body></message>"
         ));
     }
-    // The answer to the ping shows that all earlier stanzas were read.
+    // The ping response proves that the server has read all earlier stanzas.
     alice.send("<iq type='get' id='p' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>");
     alice.until("id='p'");
 
@@ -274,7 +274,7 @@ fn sessions_are_listed_and_closed() {
     let mut alice = Stream::open(server.address("c2s"));
     alice.log_in("alice");
     home.hearth(&["account", "lock", "alice@localhost"]).done();
-    assert!(alice.rest().contains("<not-authorized"), "a lock ends sessions");
+    assert!(alice.rest().contains("<not-authorized"), "locking an account should close its sessions");
     home.hearth(&["session", "close", "alice@localhost"])
         .failed(1, "there is no session alice@localhost");
     server.stop();
@@ -303,7 +303,7 @@ fn a_requested_restart_keeps_the_process() {
     let addresses = home.read("ready.json");
     let nodes = home.hearth(&["cluster", "nodes", "--json"]).json();
     home.hearth(&["cluster", "restart", &nodes[0]["id"].to_string()]).done();
-    // Each command waits for a server that starts. The new one has other ports.
+    // Commands block while the server is starting, which paces this loop. The restarted server binds different ports.
     while home.read("ready.json") == addresses {
         home.hearth(&["cluster", "status"]);
     }
@@ -320,11 +320,11 @@ fn monitoring_pages_answer() {
     assert!(metrics.contains("hearth_process_resident_memory_bytes"), "{metrics}");
     assert!(
         !metrics.contains('@'),
-        "metrics contain no addresses of users: {metrics}"
+        "metrics must not contain JIDs: {metrics}"
     );
     assert!(
         server.get("/").contains("303 See Other"),
-        "the console redirects to its login"
+        "the console should redirect to the login page"
     );
     server.stop();
 }
@@ -352,7 +352,7 @@ fn a_second_signal_does_not_wait_for_clients() {
     let mut alice = Stream::open(server.address("c2s"));
     alice.log_in("alice");
     server.signal(Signal::SIGTERM);
-    // The server has closed its side of the stream; the client does not close the other.
+    // The server closes its side of the stream, while the client deliberately leaves its side open.
     alice.until("</stream:stream>");
     server.signal(Signal::SIGTERM);
     assert_eq!(server.end(), Some(0));

@@ -1,4 +1,6 @@
-//! Tests that run the real program: commands, exit status, files, start and stop.
+//! End-to-end tests for the `hearth` binary: commands, exit status, files, startup and shutdown.
+//!
+//! In test names, "online" means through a running server and "offline" means directly on the database.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod account;

@@ -1,4 +1,4 @@
-//! `/metrics` of a server that has just started, its reference in the manual, and the files that use its names.
+//! Checks `/metrics` on a fresh server, the generated metrics reference, and the files that refer to metrics by name.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -22,7 +22,7 @@ fn every_metric_is_there_from_the_start_with_its_help_text() {
             page.contains(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")),
             "{name}: {page}"
         );
-        // A server without a cluster has no links.
+        // A standalone node has no peer links.
         if metric.labels.iter().any(|label| label.name == "peer") {
             continue;
         }
@@ -79,7 +79,7 @@ fn the_dashboard_the_alert_rules_and_the_manual_name_only_metrics_that_exist() {
                 Some(rest) if metric.kind == Kind::Histogram => ["", "_bucket", "_count", "_sum"].contains(&rest),
                 rest => rest == Some(""),
             };
-            assert!(all.iter().any(is_it), "{file}: there is no {name}");
+            assert!(all.iter().any(is_it), "{file}: unknown metric {name}");
         }
     }
 }
@@ -87,9 +87,10 @@ fn the_dashboard_the_alert_rules_and_the_manual_name_only_metrics_that_exist() {
 #[test]
 fn the_snapshot_of_the_metrics_is_up_to_date() {
     let mut page = format!(
-        "{}\n\n# Metrics\n\nAll metrics of `/metrics`. [Monitoring](../monitoring.md) explains how to collect them. Values are those of \
-         one server,\nunless the text says otherwise. Counters begin at 0 with each start. A `condition` is the name of an error \
-         in RFC 6120.\n\n| name | type | labels | meaning |\n|---|---|---|---|\n",
+        "{}\n\n# Metrics\n\nThis page lists the Prometheus metrics exported at `/metrics`. See \
+         [Monitoring](../monitoring.md) for how to scrape them.\nValues are per node unless stated otherwise, and \
+         counters reset to 0 on restart. The `condition` label holds an error\ncondition from RFC 6120.\n\n| Name \
+         | Type | Labels | Description |\n|---|---|---|---|\n",
         snapshot::HEADER
     );
     for metric in declarations() {

@@ -29,7 +29,7 @@ fn a_property_is_set_read_and_unset() {
     let listed = home.hearth(&["property", "list"]).done();
     assert!(listed.contains("offline.policy"));
     let longest = listed.lines().map(|line| line.chars().count()).max();
-    assert!(longest < Some(200), "a long value makes all lines long: {longest:?}");
+    assert!(longest < Some(200), "long values should be truncated: {longest:?}");
     let names = home.hearth(&["property", "get", "registration.reserved_names"]).done();
     assert!(names.contains("postmaster") && !names.contains('…'), "{names}");
     let described = home.hearth(&["property", "get", "console.hosts"]).done();

@@ -1,4 +1,4 @@
-//! The file for providers.xmpp.net.
+//! Tests for the provider file that providers.xmpp.net reads.
 
 use std::{
     io::{Read as _, Write as _},
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::home::{Home, Server};
 
-/// Head and body of the response for this host.
+/// Fetches the provider file for `host` and returns the response headers and JSON body.
 fn get(server: &Server<'_>, host: &str) -> (String, Value) {
     let mut stream = TcpStream::connect(server.address("http")).unwrap();
     let request =

@@ -18,11 +18,11 @@ fn certificates_change_under_a_running_server() {
     server.signal(Signal::SIGHUP);
     while presented_certificate(&server) != second {}
 
-    // No signal is needed: files are checked every two seconds.
+    // No signal is needed, because the files are polled every two seconds.
     let third = certificate(&home);
     while presented_certificate(&server) != third {}
 
-    // Invalid files change nothing.
+    // An invalid key leaves the current certificate in place.
     home.write("key.pem", "nonsense");
     server.signal(Signal::SIGHUP);
     while !home.read("log").contains("certificate reload failed") {}
@@ -49,7 +49,7 @@ fn pins_and_log_level_are_reloaded_and_other_changes_are_logged() {
     server.stop();
 }
 
-/// Writes a new certificate and key; returns the certificate.
+/// Writes a new certificate and key, and returns the certificate in DER format.
 fn certificate(home: &Home) -> Vec<u8> {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     for (name, pem) in [
@@ -61,14 +61,14 @@ fn certificate(home: &Home) -> Vec<u8> {
     made.cert.der().to_vec()
 }
 
-/// Replaces a file atomically, like tools that renew certificates.
+/// Replaces a file atomically, as certificate renewal tools do.
 fn replace(path: &Path, text: &str) {
     let temporary = path.with_extension("new");
     std::fs::write(&temporary, text).unwrap();
     std::fs::rename(temporary, path).unwrap();
 }
 
-/// The certificate that the server presents on direct TLS.
+/// Returns the certificate that the server presents on the direct TLS port.
 fn presented_certificate(server: &Server<'_>) -> Vec<u8> {
     let name = ServerName::try_from("localhost").unwrap();
     let mut connection = ClientConnection::new(Arc::new(client_config()), name).unwrap();

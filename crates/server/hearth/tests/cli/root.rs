@@ -1,8 +1,8 @@
-//! Commands of root for the server of another user, as with `sudo hearth …`. These tests need root.
+//! Commands run as root (`sudo hearth …`) on a data directory that another user owns. These tests require root.
 
 use crate::{account::jids, home::Home};
 
-/// A home whose data belongs to the user `nobody`, with a directory `private` that only root can open.
+/// Creates a home whose data directory belongs to `nobody`, plus a `private` directory that only root can read.
 fn home_of_nobody() -> Home {
     let home = Home::with_database();
     let prepare = "chmod 755 . && chown -R nobody: data && mkdir -m 700 private && echo secret > private/password";
@@ -18,7 +18,7 @@ fn assert_no_files_of_root(home: &Home) {
 #[ignore = "needs root"]
 fn root_uses_its_own_files_and_leaves_none_in_the_data_directory() {
     let home = home_of_nobody();
-    // Files that commands create when they are missing.
+    // Force the commands to recreate these files.
     home.shell("rm -f data/lock data/secret.key", "").done();
     let add = [
         "account",

@@ -44,7 +44,7 @@ impl Stream {
         self.until("</iq>");
     }
 
-    /// Authenticates with SCRAM; returns the server's last answer.
+    /// Authenticates with SCRAM and returns the server's `<success/>` or `<failure/>` element.
     pub(crate) fn authenticate(&mut self, user: &str, password: &str) -> String {
         self.features();
         let client = Client::new(Hash::Sha256, user, "rOprNGfwEbeRWgbNEkqO");
@@ -83,12 +83,12 @@ impl Stream {
                 return std::mem::replace(&mut self.unread, rest);
             }
             let read = self.socket.read(&mut buffer).unwrap();
-            assert!(read > 0, "the stream ended with {:?} and without {end}", self.unread);
+            assert!(read > 0, "the stream closed before {end}; unread data: {:?}", self.unread);
             self.unread.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
         }
     }
 
-    /// Reads to the end of the connection.
+    /// Reads until the server closes the connection.
     pub(crate) fn rest(&mut self) -> String {
         self.socket.read_to_string(&mut self.unread).unwrap();
         std::mem::take(&mut self.unread)
