@@ -1,4 +1,4 @@
-//! Child processes that end with this process, on Linux even if it crashes.
+//! Child processes that exit with their parent. On Linux, this holds even if the parent crashes.
 
 use anyhow::{Context as _, bail};
 use nix::sys::signal::{Signal, kill};
@@ -9,36 +9,36 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Subcommand of this program that [`command`] uses.
+/// Hidden subcommand through which [`command`] launches child processes.
 pub const UNDER: &str = "under";
-/// Timeout for a start or an end. After it, an ending process is killed.
+/// Startup and shutdown timeout. A process that takes longer to shut down is killed.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A running process. It is terminated on drop.
+/// A child process that is terminated on drop.
 #[derive(Debug)]
 pub struct Child {
     process: std::process::Child,
-    /// SIGTERM was sent. A second one could make the process skip its clean-up.
+    /// Whether SIGTERM has been sent. A second signal could make the process skip its cleanup.
     is_terminating: bool,
 }
 
 impl Child {
-    /// Starts a command from [`command`].
+    /// Spawns a command built by [`command`].
     pub fn start(command: &mut Command) -> anyhow::Result<Self> {
         let started = command.spawn();
         Ok(Self {
-            process: started.with_context(|| format!("cannot start {command:?}"))?,
+            process: started.with_context(|| format!("failed to start {command:?}"))?,
             is_terminating: false,
         })
     }
 
-    /// Process ID.
+    /// Returns the OS process ID.
     #[must_use]
     pub fn pid(&self) -> i32 {
-        i32::try_from(self.process.id()).expect("process numbers are positive")
+        i32::try_from(self.process.id()).expect("PID should fit in an i32")
     }
 
-    /// Standard output, if it is piped.
+    /// Takes the child's stdout, or returns `None` if it is not piped or was already taken.
     pub fn output(&mut self) -> Option<std::process::ChildStdout> {
         self.process.stdout.take()
     }
@@ -48,23 +48,23 @@ impl Child {
         self.process.kill()
     }
 
-    /// Sends SIGTERM without waiting for the end.
+    /// Sends SIGTERM at most once, without waiting for the process to exit.
     pub fn terminate(&mut self) {
         if !std::mem::replace(&mut self.is_terminating, true) {
-            // Fails if the process has ended already.
+            // Fails only if the process has already exited.
             let _ = kill(Pid::from_raw(self.pid()), Signal::SIGTERM);
         }
     }
 
-    /// Waits until `ready` returns `true`. Fails if the process ends before.
+    /// Polls until `ready` returns `true`. Fails on timeout or if the process exits first.
     pub fn wait_until(&mut self, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
         let end = Instant::now() + TIMEOUT;
         while !ready() {
             if let Some(status) = self.process.try_wait()? {
-                bail!("it ended at once: {status}");
+                bail!("process exited during startup: {status}");
             }
             if Instant::now() > end {
-                bail!("it is not ready after {} s", TIMEOUT.as_secs());
+                bail!("process not ready after {} s", TIMEOUT.as_secs());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -79,39 +79,40 @@ impl Drop for Child {
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(5));
         }
-        // Both fail if the process has ended already.
+        // Ignore errors: the process may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Prepares a command that runs `program`, as `user` if this process is root. It first starts this program with
-/// [`UNDER`], which then replaces itself by `program`, so the process ID stays the same.
+/// Builds a command that runs `program`, dropping privileges to `user` if we are root.
+///
+/// The command runs our own [`UNDER`] subcommand, which then execs `program`, so the child's PID is that of `program`.
 pub fn command(program: &Path, user: Option<&str>) -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(UNDER);
-    if let Some(user) = user.filter(|_| Uid::effective().is_root()) {
+    if let Some(user) = user && Uid::effective().is_root() {
         command.arg("--user").arg(user);
     }
     command.arg("--").arg(program);
     Ok(command)
 }
 
-/// Replaces this process by `program`, which ends when the parent ends. Used by [`command`].
+/// Execs `program` after arranging for it to exit with its parent. This is the child side of [`command`].
 pub fn become_program(user: Option<&str>, program: &[OsString]) -> anyhow::Result<()> {
     let parent = getppid();
-    let (program, arguments) = program.split_first().context("no program is given")?;
+    let (program, arguments) = program.split_first().context("no program specified")?;
     if let Some(name) = user {
-        let user = User::from_name(name)?.with_context(|| format!("there is no user {name}"))?;
+        let user = User::from_name(name)?.with_context(|| format!("user {name} not found"))?;
         change_user(user.uid, user.gid)?;
     }
     #[cfg(target_os = "linux")]
     nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)?;
     if getppid() != parent {
-        bail!("the parent has ended already");
+        bail!("parent process has already exited");
     }
     let error = Command::new(program).args(arguments).exec();
-    Err(error).with_context(|| format!("cannot run {}", program.display()))
+    Err(error).with_context(|| format!("failed to run {}", program.display()))
 }
 
 fn change_user(user: Uid, group: Gid) -> nix::Result<()> {

@@ -1,13 +1,14 @@
-//! Raises the limit of open files for many sockets.
+//! Raises the open file limit (`RLIMIT_NOFILE`) to allow one socket per session.
 
 use anyhow::ensure;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Reserve for other files: database, pipes, timers.
+/// File descriptors set aside for the database, pipes and timers.
 const OTHERS: u64 = 150;
 
-/// Raises the limit of open files for `sessions`, as far as the system allows. Returns the number of sessions that fit.
-/// Processes started later inherit the limit.
+/// Raises the open file limit for `sessions` as far as the system allows, and returns the number of sessions that fit.
+///
+/// Child processes spawned afterward inherit the limit.
 pub fn make_room(sessions: usize) -> anyhow::Result<usize> {
     let wanted = sessions as u64 + OTHERS;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
@@ -27,8 +28,7 @@ pub fn require_room(sessions: usize) -> anyhow::Result<()> {
     let room = make_room(sessions)?;
     ensure!(
         room >= sessions,
-        "the limit of open files has room for {room} sessions, not for {sessions}: \
-         raise it (ulimit -Hn) or ask for fewer"
+        "the open file limit allows only {room} of {sessions} sessions; raise it (ulimit -Hn) or use fewer sessions"
     );
     Ok(())
 }

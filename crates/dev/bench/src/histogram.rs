@@ -1,4 +1,4 @@
-//! Histogram of latencies. The width of the buckets grows with the value, so the error is at most 3 %.
+//! A log-linear latency histogram with a relative error of at most 3%.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 const STEPS: usize = 32;
 const STEP_BITS: u32 = STEPS.ilog2();
 
-/// Number of latencies in each bucket.
+/// A distribution of latency samples.
 #[derive(Clone, Debug)]
 pub struct Histogram {
     counts: Vec<u64>,
@@ -23,18 +23,18 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Adds a latency in nanoseconds.
+    /// Records a sample given in nanoseconds.
     pub fn record(&mut self, nanos: u64) {
         self.counts[bucket(nanos)] += 1;
         self.total += 1;
     }
 
-    /// Adds a latency.
+    /// Records a sample given as a `Duration`.
     pub fn record_time(&mut self, time: Duration) {
         self.record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Adds all latencies of another histogram.
+    /// Adds all samples from `other`.
     pub fn add(&mut self, other: &Self) {
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
@@ -42,19 +42,19 @@ impl Histogram {
         self.total += other.total;
     }
 
-    /// Removes all latencies.
+    /// Discards all samples.
     pub fn clear(&mut self) {
         self.counts.fill(0);
         self.total = 0;
     }
 
-    /// Number of latencies.
+    /// Returns the number of samples.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// Percentile of the latencies in microseconds, with `share` in per mille: 990 is the 99th percentile.
+    /// Returns the latency in microseconds at quantile `share` (990 for p99), or `None` if there are no samples.
     #[must_use]
     pub fn micros_at(&self, share: u64) -> Option<f64> {
         if self.total == 0 {
@@ -69,7 +69,7 @@ impl Histogram {
         found.map(|bucket| middle(bucket) / 1000.0)
     }
 
-    /// Percentile of the latencies in milliseconds: see [`Histogram::micros_at`].
+    /// Like [`Histogram::micros_at`], but in milliseconds.
     #[must_use]
     pub fn millis_at(&self, share: u64) -> Option<f64> {
         self.micros_at(share).map(|micros| micros / 1000.0)
@@ -79,21 +79,21 @@ impl Histogram {
 fn bucket(nanos: u64) -> usize {
     let small = 2 * STEPS as u64;
     if nanos < small {
-        return usize::try_from(nanos).expect("a value below 64 fits");
+        return usize::try_from(nanos).expect("value is below 64");
     }
     let shift = nanos.ilog2() - STEP_BITS;
-    let step = usize::try_from(nanos >> shift).expect("a value below 64 fits");
+    let step = usize::try_from(nanos >> shift).expect("step is below 64");
     shift as usize * STEPS + step
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a bucket is wider than the loss")]
+#[expect(clippy::cast_precision_loss, reason = "the loss is smaller than the bucket width")]
 fn middle(bucket: usize) -> f64 {
     if bucket < 2 * STEPS {
         return bucket as f64;
     }
     let shift = bucket / STEPS - 1;
     let step = bucket - shift * STEPS;
-    (step as f64 + 0.5) * 2_f64.powi(i32::try_from(shift).expect("a shift is below 64"))
+    (step as f64 + 0.5) * 2_f64.powi(i32::try_from(shift).expect("shift is below 64"))
 }
 
 #[cfg(test)]
@@ -106,10 +106,10 @@ mod tests {
         let mut last = 0;
         while nanos < 1 << 60 {
             let found = middle(bucket(nanos));
-            #[expect(clippy::cast_precision_loss, reason = "the test allows three per cent")]
+            #[expect(clippy::cast_precision_loss, reason = "the test tolerates a 3% error")]
             let error = (found - nanos as f64).abs() / nanos as f64;
             assert!(error < 0.03, "{nanos} became {found}");
-            assert!(bucket(nanos) >= last, "buckets rise with the value");
+            assert!(bucket(nanos) >= last, "bucket index must be monotonic");
             last = bucket(nanos);
             nanos += nanos / 7 + 1;
         }
@@ -123,7 +123,7 @@ mod tests {
             histogram.record(micros * 1000);
         }
         for (share, expected) in [(500, 500.0), (990, 990.0), (999, 999.0), (1000, 1000.0)] {
-            let found = histogram.micros_at(share).expect("there are values");
+            let found = histogram.micros_at(share).expect("histogram is not empty");
             assert!((found / expected - 1.0_f64).abs() < 0.03, "{share}: {found}");
         }
     }

@@ -1,13 +1,11 @@
-//! Benchmarks of XMPP servers, compared with the minimum cost of the same work.
+//! Benchmarks that compare XMPP servers against a minimal-cost baseline.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the baseline, a relay that only forwards stanzas | [`relay`] |
-//! | the load generator, an XMPP client for any server | [`client`] |
-//! | the workloads: logins, idle sessions, chat, rooms, files | [`scenario`] |
-//! | the baseline, Hearth and other servers in one table | [`compare`] |
-//! | one server and a cluster in one table | [`cluster`] |
-//! | the cost of pages from a large archive | [`archive`] |
+//! - [`relay`]: the baseline, a null relay that only forwards stanzas
+//! - [`client`]: the load generator, which works with any XMPP server
+//! - [`scenario`]: workloads (logins, idle sessions, chat, rooms, file transfers)
+//! - [`compare`]: Hearth and third-party servers versus the baseline
+//! - [`cluster`]: a cluster versus a standalone node
+//! - [`archive`]: pagination through a large archive
 
 pub mod archive;
 pub mod child;

@@ -1,19 +1,19 @@
-//! Description of the machine, printed below the results.
+//! Describes the benchmark machine for the results footer.
 
 use std::fs::read_to_string;
 
-/// Processor, memory, kernel and load average.
+/// Returns a one-line summary of the CPU, memory, kernel and load average.
 pub(crate) fn description() -> String {
     let processors = read_to_string("/proc/cpuinfo").unwrap_or_default();
     let count = processors.lines().filter(|l| l.starts_with("processor")).count();
-    let model = field(&processors, "model name").unwrap_or("unknown processor");
+    let model = field(&processors, "model name").unwrap_or("unknown CPU");
     let memory = read_to_string("/proc/meminfo").unwrap_or_default();
     let memory = field(&memory, "MemTotal").unwrap_or("unknown");
     let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let load = read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').take(3).collect::<Vec<_>>().join(" ");
     format!(
-        "{count} × {model}, memory {memory}, Linux {}, load averages at the end {load}",
+        "{count} × {model}, memory {memory}, Linux {}, final load average {load}",
         kernel.trim()
     )
 }

@@ -1,4 +1,4 @@
-//! The command line of the benchmarks.
+//! Entry point for the `bench` binary.
 
 use clap::Parser as _;
 

@@ -1,4 +1,4 @@
-//! A private PostgreSQL server with the default durability settings.
+//! A temporary PostgreSQL server with default durability settings.
 
 use crate::child::{self, Child};
 use crate::ports::free_address;
@@ -9,20 +9,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-/// User for PostgreSQL, which refuses to run as root. Its package creates this user.
+/// System user created by the PostgreSQL package. The server will not run as root.
 const USER: &str = "postgres";
 
-/// A server in a temporary directory.
+/// A PostgreSQL instance in a temporary directory.
 pub(crate) struct Postgres {
     address: SocketAddr,
     programs: PathBuf,
-    // Dropped in this order: the server, then its files.
+    // Drop order matters: the server must exit before its files are deleted.
     child: Child,
     directory: TempDir,
 }
 
 impl Postgres {
-    /// Creates a server, starts it and waits until it accepts connections.
+    /// Initializes a data directory, starts the server and waits until it accepts connections.
     pub(crate) fn start() -> anyhow::Result<Self> {
         let programs = programs()?;
         let directory = tempfile::tempdir()?;
@@ -60,12 +60,12 @@ impl Postgres {
         })
     }
 
-    /// ID of the process that starts all others.
+    /// Returns the postmaster's PID.
     pub(crate) fn pid(&self) -> i32 {
         self.child.pid()
     }
 
-    /// URL of the default database.
+    /// Returns the URL of the default database.
     pub(crate) fn url(&self) -> String {
         self.url_of(USER)
     }
@@ -76,7 +76,7 @@ impl Postgres {
         Ok(self.url_of(name))
     }
 
-    /// Collects statistics about the default database, as PostgreSQL itself does some time after many changes.
+    /// Updates planner statistics for the default database without waiting for autovacuum.
     pub(crate) fn analyze(&self) -> anyhow::Result<()> {
         self.run_client("vacuumdb", &["--quiet", "--analyze", USER])
     }
@@ -97,14 +97,14 @@ impl Postgres {
     }
 }
 
-/// Directory of the server's programs.
+/// Locates the directory that contains the PostgreSQL binaries.
 fn programs() -> anyhow::Result<PathBuf> {
     let mut directories = testenv::programs::host_directories().into_iter();
     directories
         .find(|directory| ["initdb", "vacuumdb"].iter().all(|name| directory.join(name).is_file()))
         .context(
-            "PostgreSQL is not installed: install it, name another by --postgres, or leave the \
-         trial out by --without-postgres",
+            "PostgreSQL is not installed; install it, use an existing server with --postgres, or skip its trials \
+             with --without-postgres",
         )
 }
 
@@ -122,10 +122,10 @@ fn is_ready(programs: &Path, address: SocketAddr) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Gives the directory to PostgreSQL's user, if this process is root.
+/// Transfers ownership of `directory` to the PostgreSQL user if we are root.
 fn change_owner(directory: &Path) -> anyhow::Result<()> {
     if nix::unistd::Uid::effective().is_root() {
-        let user = nix::unistd::User::from_name(USER)?.with_context(|| format!("there is no user {USER}"))?;
+        let user = nix::unistd::User::from_name(USER)?.with_context(|| format!("user {USER} not found"))?;
         chown(directory, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
     }
     Ok(())

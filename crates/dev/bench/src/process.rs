@@ -1,40 +1,42 @@
-//! Resource usage of processes: CPU time, resident memory and wake-ups of threads.
+//! Measures process resource usage: CPU time, resident memory and thread wake-ups.
 
 use anyhow::Context as _;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-/// Processes of the server under test.
+/// The processes that make up the server under test.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
     /// Process IDs; empty if the server's usage cannot be measured.
     pub pids: Vec<i32>,
-    /// First process of its PostgreSQL, if that is measured, too.
+    /// PID of the PostgreSQL postmaster, if database usage is also measured.
     pub database: Option<i32>,
 }
 
 impl Server {
-    /// User and system time of all threads, including ended ones. The kernel's CPU clock of a process is the sum of
-    /// `utime` and `stime` in /proc, but in nanoseconds instead of hundredths of a second.
+    /// Returns the user and system time of all threads, including those that have exited.
+    ///
+    /// The process CPU clock equals `utime + stime` in `/proc`, but has nanosecond rather than 10 ms resolution.
     pub fn cpu(&self) -> anyhow::Result<Option<Duration>> {
         self.sum(cpu)
     }
 
-    /// The same for each process.
+    /// Returns the CPU time of each process, in the order of `pids`.
     pub fn cpu_of_each(&self) -> anyhow::Result<Vec<Duration>> {
         self.pids.iter().map(|pid| cpu(*pid)).collect()
     }
 
-    /// CPU time of all processes of the database, including ended ones.
+    /// Returns the CPU time of all database processes, including those that have exited.
     pub fn database_cpu(&self) -> anyhow::Result<Option<Duration>> {
         let Some(pid) = self.database else { return Ok(None) };
         let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
-        // A process may end meanwhile.
+        // A child may exit before we read its clock.
         let running = children
             .split_whitespace()
             .filter_map(|child| cpu(child.parse().ok()?).ok());
         let running: Duration = running.sum();
-        // Fields 16 and 17 are the times of ended children, in hundredths of a second. Field 2 ends with a parenthesis.
+        // Fields 16 and 17 (`cutime`, `cstime`) cover exited children, in 10 ms ticks. Count from the parenthesis that
+        // closes field 2.
         let statistics = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let fields = statistics.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ended: u64 = fields
@@ -45,29 +47,29 @@ impl Server {
         Ok(Some(cpu(pid)? + running + Duration::from_millis(10 * ended)))
     }
 
-    /// `RssAnon` in bytes: resident memory without pages of the program file, which the kernel loads and drops
-    /// independently of the sessions.
+    /// Returns `RssAnon` in bytes. This excludes the executable's pages, which the kernel loads and evicts regardless
+    /// of the session count.
     pub fn resident(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            resident(&status).context("no RssAnon in its status")
+            resident(&status).context("RssAnon missing from process status")
         })
     }
 
-    /// `VmHWM` in bytes: the most resident memory since the start, with pages of the program file.
+    /// Returns `VmHWM` in bytes: peak resident memory since startup, including the executable's pages.
     pub fn peak(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            let kib = number(&status, "VmHWM:").context("no VmHWM in its status")?;
+            let kib = number(&status, "VmHWM:").context("VmHWM missing from process status")?;
             Ok(kib * 1024)
         })
     }
 
-    /// Number of wake-ups of all present threads: voluntary context switches.
+    /// Returns the number of voluntary context switches across all live threads.
     pub fn wake_ups(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?;
-            // A thread may end while its status is read.
+            // A thread may exit before we read its status.
             let statuses =
                 threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
             Ok(statuses
@@ -83,7 +85,7 @@ impl Server {
         let each = self
             .pids
             .iter()
-            .map(|pid| read(*pid).with_context(|| format!("cannot see what process {pid} uses")));
+            .map(|pid| read(*pid).with_context(|| format!("failed to read resource usage of process {pid}")));
         each.sum::<anyhow::Result<V>>().map(Some)
     }
 }
@@ -96,10 +98,10 @@ fn cpu(pid: i32) -> anyhow::Result<Duration> {
 
 #[cfg(not(target_os = "linux"))]
 fn cpu(_pid: i32) -> anyhow::Result<Duration> {
-    anyhow::bail!("measuring another process needs Linux")
+    anyhow::bail!("measuring other processes requires Linux")
 }
 
-/// CPU time of this process.
+/// Returns the CPU time used by this process.
 pub fn own_cpu() -> anyhow::Result<Duration> {
     Ok(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)?.into())
 }
@@ -108,7 +110,7 @@ fn resident(status: &str) -> Option<u64> {
     number(status, "RssAnon:").map(|kib| kib * 1024)
 }
 
-/// Number after `name` in the status file of a process or thread, without its unit.
+/// Parses the numeric field `name` from a `/proc` status file, ignoring its unit.
 fn number(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|l| l.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
@@ -127,7 +129,7 @@ mod tests {
 
     #[test]
     fn own_cpu_time_and_memory_are_measured() {
-        let own = i32::try_from(std::process::id()).expect("process numbers are small");
+        let own = i32::try_from(std::process::id()).expect("PID should fit in an i32");
         let server = Server {
             pids: vec![own],
             database: None,
@@ -139,14 +141,14 @@ mod tests {
         }
         let after = server.cpu().expect("own clock").expect("one process");
         assert!(after >= before + Duration::from_millis(4));
-        let resident = server.resident().expect("own status").expect("one");
+        let resident = server.resident().expect("own status").expect("one process");
         assert!(resident > 100_000);
         assert!(server.peak().expect("own status") >= Some(resident));
     }
 
     #[test]
     fn own_wake_ups_are_counted() {
-        let own = i32::try_from(std::process::id()).expect("process numbers are small");
+        let own = i32::try_from(std::process::id()).expect("PID should fit in an i32");
         let server = Server {
             pids: vec![own],
             database: None,
@@ -157,6 +159,6 @@ mod tests {
 
     #[test]
     fn without_processes_there_is_no_value() {
-        assert_eq!(Server::default().cpu().expect("nothing fails"), None);
+        assert_eq!(Server::default().cpu().expect("no clock is read"), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Results of one run of a scenario.
+//! Scenario results and the metrics derived from them.
 
 mod room;
 
@@ -10,55 +10,55 @@ use std::time::Duration;
 
 const MIB: f64 = 1_048_576.0;
 
-/// Figures of a run.
+/// Raw measurements from one scenario run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Description of the scenario.
     pub scenario: String,
-    /// Unit that is counted: "login", "message", "change", "megabyte"; `None` if nothing is.
+    /// The kind of operation counted, if any, such as "login", "message" or "megabyte".
     pub unit: Option<&'static str>,
-    /// Number of units within the measured time.
+    /// Operations completed during the measurement.
     pub count: u64,
-    /// Measured time.
+    /// Wall-clock duration of the measurement.
     pub elapsed: Duration,
-    /// CPU time of the server within the measured time.
+    /// CPU time used by all server processes.
     pub cpu: Option<Duration>,
-    /// The same of the process that has used most.
+    /// CPU time used by the busiest server process.
     pub busiest_cpu: Option<Duration>,
-    /// The same of the database.
+    /// CPU time used by the database.
     pub database_cpu: Option<Duration>,
-    /// Wake-ups of server threads within the measured time.
+    /// Server thread wake-ups.
     pub wake_ups: Option<u64>,
-    /// CPU time of the load generator within the measured time.
+    /// CPU time used by the load generator.
     pub own_cpu: Duration,
-    /// Latencies of the units.
+    /// Per-operation latencies.
     pub latency: Histogram,
-    /// Latencies of resource binding, for logins.
+    /// Resource binding latencies (login scenario only).
     pub binds: Histogram,
-    /// Time from the kill of a server until no other server listed its sessions.
+    /// Time from killing a node until all of its peers had removed its sessions.
     pub gone: Option<Duration>,
-    /// Time from the kill of a server until all its clients were online again.
+    /// Time from killing a node until all of its clients were back online.
     pub back: Option<Duration>,
-    /// Open sessions at the end.
+    /// Sessions open at the end of the run.
     pub sessions: u64,
-    /// Resident memory of the server before the first session and with all sessions.
+    /// The server's resident memory in bytes, before and after opening the sessions.
     pub resident: Option<(u64, u64)>,
-    /// Most resident memory of the server since its start.
+    /// The server's peak resident memory since startup, in bytes.
     pub peak: Option<u64>,
-    /// Delivery counts of the messages.
+    /// Delivery statistics, for scenarios that track them.
     pub deliveries: Option<DeliveryCounts>,
-    /// Times of a chat room.
+    /// Timings specific to the room scenario.
     pub room: Option<RoomTimes>,
     /// Number of failed sessions.
     pub failed: u64,
-    /// Error of the first failed session.
+    /// Error message from the first failed session.
     pub failure: Option<String>,
 }
 
-/// Delivery counts of a whole run, including the warm-up.
+/// Message counts for an entire run, including the warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryCounts {
-    /// Sent.
+    /// Total messages sent.
     pub sent: u64,
     /// Sent but never received.
     pub lost: u64,
@@ -66,7 +66,7 @@ pub struct DeliveryCounts {
     pub duplicated: u64,
     /// Received after a later message.
     pub disordered: u64,
-    /// Sent with stream management, but not acknowledged at the end.
+    /// Sent with stream management but still unacked when the run ended.
     pub unacknowledged: u64,
 }
 
@@ -84,60 +84,62 @@ impl std::iter::Sum for DeliveryCounts {
 
 #[expect(
     clippy::cast_precision_loss,
-    reason = "no count here comes near the precision of a float"
+    reason = "counts stay well within f64 precision"
 )]
 impl Report {
-    /// Server CPU per unit, in microseconds.
+    /// Returns server CPU time per operation, in microseconds.
     #[must_use]
     pub fn cpu_each(&self) -> Option<f64> {
         self.micros_each(self.cpu)
     }
 
-    /// One of the CPU times per unit, in microseconds.
+    /// Converts a total CPU time to microseconds per operation. Returns `None` if no operation completed.
     #[must_use]
     pub fn micros_each(&self, cpu: Option<Duration>) -> Option<f64> {
-        cpu.filter(|_| self.count > 0)
-            .map(|cpu| micros(cpu) / self.count as f64)
+        if self.count == 0 {
+            return None;
+        }
+        Some(micros(cpu?) / self.count as f64)
     }
 
-    /// Wake-ups of server threads per unit. Work after a wake-up costs more, because the CPU caches are cold.
+    /// Returns server thread wake-ups per operation. Wake-ups matter because the thread resumes with cold CPU caches.
     #[must_use]
     pub fn wake_ups_each(&self) -> Option<f64> {
         (self.count > 0).then(|| self.wake_ups.map(|wake_ups| wake_ups as f64 / self.count as f64))?
     }
 
-    /// Server CPU per second, in microseconds.
+    /// Returns server CPU time per wall-clock second, in microseconds.
     #[must_use]
     pub fn cpu_per_second(&self) -> Option<f64> {
         Some(micros(self.cpu?) / self.elapsed.as_secs_f64().max(f64::EPSILON))
     }
 
-    /// CPU of the load generator per unit, in microseconds.
+    /// Returns load generator CPU time per operation, in microseconds.
     #[must_use]
     pub fn own_cpu_each(&self) -> f64 {
         micros(self.own_cpu) / self.count.max(1) as f64
     }
 
-    /// Units per second.
+    /// Returns the throughput in operations per second.
     #[must_use]
     pub fn rate(&self) -> f64 {
         self.count as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 
-    /// Resident memory per session, in bytes.
+    /// Returns the growth in resident memory per session, in bytes.
     #[must_use]
     pub fn bytes_each(&self) -> Option<f64> {
         let (before, after) = self.resident?;
         (self.sessions > 0).then(|| (after as f64 - before as f64) / self.sessions as f64)
     }
 
-    /// Resident memory with all sessions, in MiB.
+    /// Returns resident memory with all sessions open, in MiB.
     #[must_use]
     pub fn resident_mib(&self) -> Option<f64> {
         self.resident.map(|(_, after)| after as f64 / MIB)
     }
 
-    /// Most resident memory since the start of the server, in MiB.
+    /// Returns peak resident memory since server startup, in MiB.
     #[must_use]
     pub fn peak_mib(&self) -> Option<f64> {
         self.peak.map(|peak| peak as f64 / MIB)
@@ -159,7 +161,7 @@ impl fmt::Display for Report {
             let wake_ups = self.wake_ups_each().map(|wake_ups| format!("{wake_ups:.2}"));
             line(f, &format!("wake-ups/{unit}"), wake_ups)?;
             let own = format!("{:.2}", self.own_cpu_each());
-            line(f, &format!("generator's µs/{unit}"), Some(own))?;
+            line(f, &format!("generator µs/{unit}"), Some(own))?;
             for (name, share) in [("p50", 500), ("p99", 990), ("p99.9", 999)] {
                 let value = self.latency.micros_at(share).map(|v| format!("{v:.0}"));
                 line(f, &format!("{name} µs"), value)?;

@@ -1,25 +1,24 @@
-//! Minimal XML scanner: finds the end of stanzas, and their attributes and texts.
+//! A minimal XML scanner that finds stanza boundaries, attributes and text content.
 //!
-//! The relay and the load generator use only these functions to read streams. They rely on XML as chat servers write it
-//! (`>` inside attributes is escaped) and check nothing, because the baseline must not pay for work that only a real
+//! This is the only parser that the relay and the load generator use. It assumes XML as XMPP servers write it (with `>`
+//! escaped inside attributes) and does no validation, because the baseline must not pay for work that only a real
 //! server has to do.
 
 use memchr::memchr;
 use memchr::memmem::{self, Finder};
 use std::sync::LazyLock;
 
-/// Start of every stream header.
 const HEADER: &[u8] = b"<stream:stream";
-/// End of every head of HTTP.
+/// Terminates an HTTP header block.
 const HEAD_END: &[u8] = b"\r\n\r\n";
 const MESSAGE: &[u8] = b"<message";
 static MESSAGE_WITHIN: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MESSAGE));
 static MESSAGE_END: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"</message>"));
 
-/// Returns the length of the item at the start of `bytes`, or `None` if its end is missing.
+/// Returns the length of the item at the start of `bytes`, or `None` if it is incomplete.
 ///
-/// An item is a complete stanza, a stream header, the XML declaration, the closing stream tag, or the text between them
-/// (whitespace keep-alives). Before the stream of a WebSocket, it is the head of an HTTP request or response.
+/// An item is a top-level element, a stream header, the XML declaration, the closing stream tag, or the text between
+/// them (whitespace keepalives). During a WebSocket handshake, it can also be an HTTP header block.
 #[must_use]
 pub fn item(bytes: &[u8]) -> Option<usize> {
     match (*bytes.first()?, bytes.get(1)) {
@@ -41,7 +40,7 @@ fn header_or_element(bytes: &[u8]) -> Option<usize> {
     Some(memchr(b'>', bytes)? + 1)
 }
 
-/// Length of a message. Most messages contain no other message, so two searches find the end.
+/// Returns the length of a `<message/>`. Nested messages are rare, so two substring searches usually suffice.
 fn message(bytes: &[u8]) -> Option<usize> {
     let opened = memchr(b'>', bytes)?;
     if bytes[opened - 1] == b'/' || !bytes.starts_with(MESSAGE) {
@@ -55,7 +54,7 @@ fn message(bytes: &[u8]) -> Option<usize> {
     Some(opened + end + MESSAGE_END.needle().len())
 }
 
-/// Length of the element at the start of `bytes`. Counts tags until every open tag is closed.
+/// Returns the length of the element at the start of `bytes` by tracking the nesting depth.
 fn element(bytes: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     let mut tag = 0;
@@ -73,7 +72,7 @@ fn element(bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// Value of the attribute `name` in the first tag of `element`.
+/// Returns the raw value of attribute `name` in the start tag of `element`.
 #[must_use]
 pub fn attribute<'a>(element: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let mut rest = &element[..memchr(b'>', element)?];
@@ -87,7 +86,7 @@ pub fn attribute<'a>(element: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
-/// Raw text of the first element `name` in `bytes`.
+/// Returns the raw text content of the first element called `name`.
 #[must_use]
 pub fn text<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let mut from = 0;

@@ -1,4 +1,4 @@
-//! libFuzzer, with the target that the environment variable `HEARTH_FUZZ_TARGET` names.
+//! The libFuzzer entry point. The `HEARTH_FUZZ_TARGET` environment variable selects the target.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     let name = std::env::var("HEARTH_FUZZ_TARGET").unwrap_or_default();
-    Target::named(&name).expect("HEARTH_FUZZ_TARGET names a target")
+    Target::named(&name).expect("HEARTH_FUZZ_TARGET must name a fuzz target")
 });
 
 static MUTATOR: LazyLock<Mutator> = LazyLock::new(|| Mutator::new(&TARGET, fuzzer_mutate));

@@ -1,12 +1,10 @@
-//! Fuzz targets: functions that give any bytes to the server's code, and panic if it breaks a rule. See `README.md`.
+//! Fuzz targets that feed arbitrary bytes to the server and panic if it violates an invariant. See `README.md`.
 //!
-//! | to find | look in |
-//! |---|---|
-//! | the targets, each with its input and its rules | `targets/` |
-//! | a server with all features and services, and its clients | `server` |
-//! | simulated time, and panics in other tasks | `runtime` |
-//! | connections to the server | `socket` |
-//! | inputs that are scripts, and their mutations | `script`, `mutator` |
+//! - `targets`: the targets, each documenting its input format and invariants
+//! - `server`: an in-process server with all features enabled, and its clients
+//! - `runtime`: simulated time and detection of panics in spawned tasks
+//! - `socket`: connections to the server
+//! - `script`, `mutator`: the line-based input format and its custom mutator
 
 mod mutator;
 mod runtime;
@@ -25,16 +23,16 @@ pub use mutator::Mutator;
 
 /// A fuzz target.
 pub struct Target {
-    /// Its name, which is also that of its folder in `corpus/`.
+    /// The target's name, which is also its subdirectory in `corpus/`.
     pub name: &'static str,
-    /// Runs an input, and panics if a rule is broken. Returns whether the input got all the way, such as to a login and
-    /// a delivered message.
+    /// Runs one input and panics if an invariant is violated. Returns whether the input completed the happy path, such
+    /// as logging in and delivering a message.
     pub run: fn(&[u8]) -> bool,
-    /// Whether inputs consist of lines, as the [`Mutator`] needs them.
+    /// Whether inputs are line-based and can therefore use the [`Mutator`].
     pub has_lines: bool,
 }
 
-/// All targets.
+/// Every available fuzz target.
 pub const TARGETS: &[Target] = &[
     Target::of_lines("stanzas", targets::stanzas::run),
     Target::of_lines("bosh", targets::bosh::run),
@@ -65,16 +63,17 @@ impl Target {
         }
     }
 
-    /// Finds a target by its name.
+    /// Looks up a target by name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         TARGETS.iter().find(|target| target.name == name)
     }
 
-    /// The committed inputs, sorted by their paths.
+    /// Reads the checked-in corpus, sorted by path.
     ///
     /// # Panics
-    /// If they cannot be read.
+    ///
+    /// Panics if the corpus cannot be read.
     #[must_use]
     pub fn corpus(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(self.name);

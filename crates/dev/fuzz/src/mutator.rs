@@ -1,11 +1,11 @@
-//! Mutations that keep the form of XML and JSON. An input with a database takes many milliseconds, so few of them may
-//! be wasted on errors of syntax.
+//! A structure-aware mutator that mostly keeps XML and JSON well-formed. Database-backed inputs take many milliseconds
+//! each, so we cannot afford to waste them on syntax errors.
 
 use std::ops::Range;
 
 use crate::Target;
 
-/// Values at the edges of what parsers and databases take, and the addresses that the targets know.
+/// Boundary values for parsers and databases, plus the JIDs used by the fixtures, separated by `|`.
 const VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|2147483648|4294967295|4294967296|9223372036854775807|\
     -9223372036854775808|18446744073709551615|99999999999999999999|1e99|0000-01-01T00:00:00Z|1969-12-31T23:59:59Z|\
     9999-12-31T23:59:60.9999999999-23:59| |&#9;&#10;&#13;|&lt;&amp;&apos;&quot;]]&gt;|ẞİ\u{202e}ǆ🌹|\u{ad}|%25_\\|=|\
@@ -14,24 +14,24 @@ const VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|2147483648|429496729
     hall@conference.localhost|hall@conference.localhost/Hidden|hall@conference.localhost/Vera|\
     vault@conference.localhost|vault@conference.localhost/x|remote.example|paris@remote.example/r|diary";
 
-/// Lines of an input for each mutation of it.
+/// Scales the maximum number of mutations with the input's length.
 const LINES_PER_MUTATION: usize = 5;
 
-/// libFuzzer's mutation of bytes: it gets a buffer, the length of its content, and the longest result.
+/// libFuzzer's built-in mutator: `(buffer, length, max_length) -> new_length`.
 type MutateBytes = fn(&mut [u8], usize, usize) -> usize;
 
-/// Mutates inputs that consist of lines. The committed corpus is its dictionary.
+/// Mutates line-based inputs, using the checked-in corpus as a dictionary.
 pub struct Mutator {
-    /// All lines of the corpus.
+    /// Every line in the corpus.
     lines: Vec<Vec<u8>>,
     mutate_bytes: MutateBytes,
 }
 
-/// A sequence of random numbers that libFuzzer can repeat (SplitMix64).
+/// A SplitMix64 PRNG, seeded by libFuzzer so that mutations are reproducible.
 struct Random(u64);
 
 impl Mutator {
-    /// Reads the corpus of a target.
+    /// Creates a mutator from the target's corpus.
     #[must_use]
     pub fn new(target: &Target, mutate_bytes: MutateBytes) -> Self {
         let lines = target.corpus().into_iter().flat_map(|(_, input)| lines(&input));
@@ -41,13 +41,13 @@ impl Mutator {
         }
     }
 
-    /// Returns the input with a few changes.
+    /// Returns a copy of `input` with a few mutations, chosen deterministically from `seed`.
     #[must_use]
     pub fn mutate(&self, input: &[u8], seed: u32) -> Vec<u8> {
         let (mut lines, random) = (lines(input), &mut Random(seed.into()));
         for _ in 0..=random.below(lines.len() / LINES_PER_MUTATION + 1) {
             let (at, other) = (random.below(lines.len()), random.below(lines.len()));
-            // The model is a line of the input itself, or one of the corpus.
+            // Borrow material from another line, either in this input or in the corpus.
             let first = random.below(self.lines.len());
             let model = [&lines[other], &self.lines[first]][random.below(2)].clone();
             match random.below(16) {
@@ -67,7 +67,7 @@ impl Mutator {
         lines.join(&b'\n')
     }
 
-    /// Chooses a part of a line, and its replacement.
+    /// Picks a byte range in `line` and its replacement, possibly taken from `model`.
     fn change(&self, line: &[u8], model: &[u8], random: &mut Random) -> Option<(Range<usize>, Vec<u8>)> {
         let (value, element) = (random.one_of(values(line)), random.one_of(elements(line)));
         Some(match random.below(13) {
@@ -87,7 +87,7 @@ impl Mutator {
             7 => (value.clone()?, self.mutated(&line[value?])),
             8 | 9 => (value?, random.one_of(VALUES.split('|').collect())?.into()),
             10 => (value?, model[random.one_of(values(model))?].to_vec()),
-            // The same attribute, with a value that it has elsewhere.
+            // Swap in the donor's value for the same attribute.
             _ => {
                 let attribute = random.one_of(attributes(line))?;
                 let name = line[attribute.clone()].split_inclusive(|byte| *byte == b'=').next()?;
@@ -116,7 +116,7 @@ fn first_word(line: &[u8]) -> Range<usize> {
     0..line.iter().take_while(|byte| **byte != b' ').count()
 }
 
-/// Texts in quotes or between tags, and numbers.
+/// Returns the ranges of quoted strings, text nodes and numbers.
 fn values(line: &[u8]) -> Vec<Range<usize>> {
     let mut values = [between(line, b'\'', b'\''), between(line, b'"', b'"')].concat();
     values.extend(between(line, b'>', b'<').into_iter().filter(|text| !text.is_empty()));
@@ -130,7 +130,8 @@ fn values(line: &[u8]) -> Vec<Range<usize>> {
     values
 }
 
-/// Attributes, each with the space before it. Namespaces are left out: the server ignores unknown ones.
+/// Returns the ranges of attributes, including the leading space. Skips `xmlns`, since the server ignores unknown
+/// namespaces.
 fn attributes(line: &[u8]) -> Vec<Range<usize>> {
     let with_name = |value: Range<usize>| {
         let start = line[..value.start].iter().rposition(|byte| *byte == b' ')?;
@@ -139,7 +140,7 @@ fn attributes(line: &[u8]) -> Vec<Range<usize>> {
     between(line, b'\'', b'\'').into_iter().filter_map(with_name).collect()
 }
 
-/// Elements inside of other elements.
+/// Returns the ranges of all non-root elements.
 fn elements(line: &[u8]) -> Vec<Range<usize>> {
     let (mut elements, mut open) = (Vec::new(), Vec::new());
     for tag in between(line, b'<', b'>') {
@@ -157,7 +158,7 @@ fn elements(line: &[u8]) -> Vec<Range<usize>> {
     elements
 }
 
-/// The parts between these two bytes.
+/// Returns the ranges enclosed by `open` and `close`, excluding the delimiters.
 fn between(line: &[u8], open: u8, close: u8) -> Vec<Range<usize>> {
     let (mut parts, mut start) = (Vec::new(), None);
     for (at, byte) in line.iter().enumerate() {
@@ -174,7 +175,7 @@ fn between(line: &[u8], open: u8, close: u8) -> Vec<Range<usize>> {
 }
 
 impl Random {
-    /// A number below `end`; 0 if there is none.
+    /// Returns a number in `0..end`, or 0 if the range is empty.
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,5 +1,7 @@
-//! A runtime for one input. Its time is simulated, and passes only while neither a task nor the database has work. So
-//! timeouts cost nothing, and a busy machine does not change what happens.
+//! A per-input Tokio runtime with simulated time.
+//!
+//! The clock advances only while all tasks and the database are idle, so timeouts take no real time and machine load
+//! does not affect the outcome.
 
 use std::{
     cell::Cell,
@@ -19,20 +21,20 @@ use tokio::{
 
 /// Simulated time after which an input counts as hanging.
 const INPUT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Longest wait of a script's step, in simulated seconds. Most timeouts of the server are shorter.
+/// Maximum simulated duration of a script's wait step. Long enough to trigger most server timeouts.
 const WAIT_SECS_MAX: u64 = 900;
-/// Steps in which [`Patience`] lets simulated seconds pass.
+/// Number of [`Patience`] retries that use only simulated time.
 const SIMULATED_STEPS: u32 = 400;
-/// Steps after these, each with [`REAL_STEP`] of real time. Only a failure needs them all.
+/// Number of further retries that also sleep for [`REAL_STEP`] of real time. Only failing inputs exhaust them.
 const REAL_STEPS: u32 = 1000;
 const REAL_STEP: Duration = Duration::from_millis(10);
 
 thread_local! {
-    /// Panics of this thread. The router and tokio catch those of tasks, but they must fail the input.
+    /// Number of panics on this thread. The router and Tokio catch task panics, but those must still fail the input.
     static PANICS: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The simulated time of an input.
+/// Controls when simulated time may advance.
 #[derive(Default)]
 pub(crate) struct Time(Mutex<State>);
 
@@ -40,14 +42,15 @@ pub(crate) struct Time(Mutex<State>);
 struct State {
     is_stopped: bool,
     storage: Option<Storage>,
-    /// Keeps a blocking task alive. Tokio does not advance a paused clock while there is one.
+    /// Keeps a blocking task alive, which stops Tokio from auto-advancing the paused clock.
     hold: Option<mpsc::Sender<()>>,
 }
 
-/// Runs the work for one input.
+/// Runs `work` on a fresh runtime.
 ///
 /// # Panics
-/// If the work does not end, or one of its tasks panics.
+///
+/// Panics if `work` hangs or any task panics.
 pub(crate) fn run<T>(work: impl AsyncFnOnce(&Time) -> T) -> T {
     count_panics();
     let time = Arc::new(Time::default());
@@ -57,15 +60,15 @@ pub(crate) fn run<T>(work: impl AsyncFnOnce(&Time) -> T) -> T {
         .start_paused(true)
         .on_thread_park(move || parking.upgrade().iter().for_each(|time| time.hold_if_busy()))
         .build();
-    let runtime = runtime.expect("a runtime starts");
-    // `time` is dropped before the runtime, which waits for the blocking task.
+    let runtime = runtime.expect("failed to build the runtime");
+    // Move `time` into the future so that it is dropped first: runtime shutdown waits for the blocking task.
     let result = runtime.block_on(async move {
         let result = timeout(INPUT_TIMEOUT, work(&time)).await;
         time.close_database().await;
-        result.expect("the server hangs")
+        result.expect("server hung")
     });
     drop(runtime);
-    assert_eq!(PANICS.take(), 0, "a task has panicked");
+    assert_eq!(PANICS.take(), 0, "a task panicked");
     result
 }
 
@@ -82,17 +85,17 @@ fn count_panics() {
 }
 
 impl Time {
-    /// Opens an empty database in memory. Time waits for it.
+    /// Opens an empty in-memory database. The clock does not advance while any of its connections is in use.
     pub(crate) async fn open_database(&self) -> Storage {
         self.stop();
         let storage = Storage::open(&Options::new("sqlite::memory:")).await;
-        let storage = storage.expect("the database opens");
+        let storage = storage.expect("failed to open the database");
         let mut state = self.0.lock();
         (state.storage, state.is_stopped) = (Some(storage.clone()), false);
         storage
     }
 
-    /// Stops the time, for work with other databases.
+    /// Freezes the clock, for work on databases that this type does not track.
     pub(crate) fn stop(&self) {
         self.0.lock().is_stopped = true;
     }
@@ -101,7 +104,7 @@ impl Time {
         self.stop();
         let storage = self.0.lock().storage.take();
         if let Some(storage) = storage {
-            storage.close().await.expect("the database takes all messages");
+            storage.close().await.expect("failed to flush and close the database");
         }
     }
 
@@ -119,37 +122,38 @@ impl Time {
     }
 }
 
-/// Lets the server do all that it can do at once.
+/// Yields until the server has finished all immediately runnable work.
 pub(crate) async fn settle() {
-    // Time passes once for each event of a socket, too.
+    // Each socket event also advances the clock, so one sleep is not enough.
     for _ in 0..3 {
         sleep(Duration::from_millis(1)).await;
     }
 }
 
-/// Lets the seconds pass that a step of a script names.
+/// Executes a script's wait step, advancing simulated time by the decimal number in `secs`.
 pub(crate) async fn wait(secs: &[u8]) {
     let secs = String::from_utf8_lossy(secs).parse().unwrap_or(1);
     sleep(Duration::from_secs(WAIT_SECS_MAX.min(secs))).await;
     settle().await;
 }
 
-/// Waits for something that must happen.
+/// A bounded backoff for polling a condition that must eventually hold.
 #[derive(Default)]
 pub(crate) struct Patience {
     steps: u32,
 }
 
 impl Patience {
-    /// Waits a little longer.
+    /// Sleeps before the next attempt.
     ///
     /// # Panics
-    /// With this message, if all timeouts of the server have passed.
+    ///
+    /// Panics with `failure` once the retries are exhausted, by which time every server timeout has expired.
     pub(crate) async fn wait(&mut self, failure: &str) {
         self.steps += 1;
         assert!(self.steps < SIMULATED_STEPS + REAL_STEPS, "{failure}");
         if self.steps > SIMULATED_STEPS {
-            // The kernel may be late with the bytes of a socket.
+            // Socket data may still be in transit in the kernel.
             thread::sleep(REAL_STEP);
         }
         sleep(Duration::from_secs(self.steps.min(10).into())).await;

@@ -1,16 +1,16 @@
-//! Inputs that are text, so that people can read and write them.
+//! Parses the human-readable input formats.
 //!
-//! In a script, each line is a step: a word, a space, and an argument. In the argument, `%0D` is a byte, and `$name` is
-//! a value that the server has chosen. `$long` is a long text. Steps that make no sense are skipped.
+//! Each line of a script is one step: a command, a space and a percent-encoded argument. In the argument, `$name`
+//! expands to a value chosen by the server and `$long` to a long string. Invalid steps are skipped.
 
 use percent_encoding::percent_decode;
 
-/// Most steps of a script, and most files of an input.
+/// Maximum number of steps or files in an input.
 const PARTS_MAX: usize = 100;
-/// Length of `$long`: more than a part of a JID may have.
+/// Length of `$long`, chosen to exceed the limit for a JID part.
 const LONG_BYTES: usize = 1500;
 
-/// Word and argument of each step.
+/// Parses a script into `(command, argument)` pairs.
 pub(crate) fn steps(input: &[u8]) -> impl Iterator<Item = (&str, Vec<u8>)> {
     let steps = input.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut parts = line.splitn(2, |byte| *byte == b' ');
@@ -20,7 +20,7 @@ pub(crate) fn steps(input: &[u8]) -> impl Iterator<Item = (&str, Vec<u8>)> {
     steps.take(PARTS_MAX)
 }
 
-/// Names and contents of files. Each begins with a line `=== NAME`.
+/// Splits an input into `(name, contents)` pairs. Each file starts with a `=== NAME` line.
 pub(crate) fn files(input: &[u8]) -> Vec<(String, Vec<u8>)> {
     let mut files: Vec<(String, Vec<u8>)> = Vec::new();
     for line in input.split_inclusive(|byte| *byte == b'\n') {
@@ -38,7 +38,7 @@ fn unescape(argument: &[u8]) -> Vec<u8> {
     percent_decode(&fill(argument, "$long", &"x".repeat(LONG_BYTES))).collect()
 }
 
-/// Replaces a name by its value.
+/// Replaces every occurrence of `name` with `value`.
 pub(crate) fn fill(mut text: &[u8], name: &str, value: &str) -> Vec<u8> {
     let mut filled = Vec::with_capacity(text.len());
     while let Some(at) = find(text, name) {
@@ -49,12 +49,12 @@ pub(crate) fn fill(mut text: &[u8], name: &str, value: &str) -> Vec<u8> {
     filled
 }
 
-/// Position of a text in bytes.
+/// Returns the offset of the first occurrence of `text`.
 pub(crate) fn find(bytes: &[u8], text: &str) -> Option<usize> {
     bytes.windows(text.len()).position(|window| window == text.as_bytes())
 }
 
-/// Value of the last attribute with this name in XML that the server has written.
+/// Returns the value of the last attribute called `name` in XML written by the server.
 pub(crate) fn last_attribute(xml: &[u8], name: &str) -> Option<String> {
     let xml = String::from_utf8_lossy(xml);
     let (_, rest) = xml.rsplit_once(&format!(" {name}='"))?;

@@ -1,4 +1,4 @@
-//! A server with all features and services on a database in memory, and clients without connections.
+//! A fully featured server on an in-memory database, and clients that talk to its router directly.
 
 use std::{
     collections::VecDeque,
@@ -23,12 +23,12 @@ use transport::{CertificateFolder, Certificates, TlsServer, TlsSettings, TrustAn
 
 use crate::{runtime::settle, xml::assert_well_formed};
 
-/// Password of all accounts.
+/// Password shared by all accounts.
 const PASSWORD: &str = "password";
-/// Iterations of the password hash. The fuzzer's time is for other things.
+/// SCRAM iteration count, kept minimal so that fuzzing time is not spent on hashing.
 const ITERATIONS: u32 = 1;
 
-/// The server of one input.
+/// A server that lives for a single fuzz input.
 pub(crate) struct Server {
     pub(crate) router: Arc<Router>,
     pub(crate) assembled: assembly::Server,
@@ -37,11 +37,11 @@ pub(crate) struct Server {
     _services: (Uploads, [Registration; 2]),
 }
 
-/// A session. The target sends and receives in place of its connection.
+/// A bound session without a connection. The fuzz target plays the role of the stream.
 pub(crate) struct Client {
     router: Arc<Router>,
     pub(crate) session: Arc<Session>,
-    /// Messages since the client's last stanza. It acknowledges them with its next one.
+    /// Messages received since the client last sent a stanza. They are acked on the next send.
     unacknowledged: VecDeque<Delivery>,
     /// Whether the server has closed the stream.
     pub(crate) is_closed: bool,
@@ -58,20 +58,20 @@ impl Server {
         Self::assemble(storage, new_proxy(), streams).await
     }
 
-    /// Starts a server with this proxy for files.
+    /// Starts a server that uses the given file transfer proxy.
     pub(crate) async fn with_proxy(storage: Storage, proxy: Arc<Proxy>) -> Self {
         Self::assemble(storage, proxy, Parts::default()).await
     }
 
     async fn assemble(storage: Storage, proxy: Arc<Proxy>, streams: Parts) -> Self {
-        let hosts = storage.hosts().seed(&DOMAINS).await.expect("the database takes hosts");
+        let hosts = storage.hosts().seed(&DOMAINS).await.expect("failed to seed hosts");
         let logins = auth::Settings {
             iterations: ITERATIONS,
             anonymous_hosts: vec![DOMAINS[1].to_owned()],
             ..auth::Settings::default()
         };
         let authenticator = Platform::system().authenticator(&storage, logins, None).await;
-        let authenticator = authenticator.expect("the database takes secrets");
+        let authenticator = authenticator.expect("failed to create the authenticator");
 
         let mut settings = im::Settings::default();
         settings.archive.has_full_text = true;
@@ -83,7 +83,7 @@ impl Server {
             ..streams
         };
         let assembled = assembly::Server::assemble(storage.clone(), hosts, authenticator, parts).await;
-        let assembled = assembled.expect("the server is assembled");
+        let assembled = assembled.expect("failed to assemble the server");
 
         let router = Arc::clone(&assembled.router);
         let uploads = Uploads::new(&storage);
@@ -99,12 +99,13 @@ impl Server {
             assembled,
             operations,
             commands,
-            _services: (uploads, registrations.map(|it| it.expect("the domain is free"))),
+            _services: (uploads, registrations.map(|it| it.expect("service domain already registered"))),
         }
     }
 
-    /// Binds a client to a full JID, and creates its account if necessary. Names that begin with `guest` have none, and
-    /// `chief` is an owner of the server. `None` if the server refuses.
+    /// Binds a session, creating the account if necessary. Returns `None` if the server rejects it.
+    ///
+    /// Usernames that start with `guest` are anonymous, and `chief` has the owner role.
     pub(crate) async fn client(&self, full: &Jid) -> Option<Client> {
         let bare = full.to_bare();
         let account = match bare.local()?.starts_with("guest") {
@@ -135,15 +136,15 @@ impl Server {
         })
     }
 
-    /// Binds an available client.
+    /// Binds a session and sends initial presence.
     pub(crate) async fn online(&self, full: &str) -> Client {
-        let mut client = self.client(&jid(full)).await.expect("the client is bound");
+        let mut client = self.client(&jid(full)).await.expect("failed to bind the session");
         client.send_xml("<presence/>").await;
         client.receive();
         client
     }
 
-    /// Finds an account, or creates it.
+    /// Looks up an account, creating it if it does not exist.
     pub(crate) async fn account(&self, bare: &Jid) -> Option<Arc<Account>> {
         if let Some(account) = self.router.accounts().find(bare).await.ok()? {
             return Some(account);
@@ -166,30 +167,30 @@ impl Drop for Server {
     }
 }
 
-/// A proxy for files that does not listen yet.
+/// Creates a file transfer proxy that is not yet listening.
 pub(crate) fn new_proxy() -> Arc<Proxy> {
     Proxy::new(im::proxy65::Settings::default(), 7777, CancellationToken::new())
 }
 
-/// The operator at the command line.
+/// Returns the actor that represents root on the local command line.
 pub(crate) fn root() -> Actor {
     Actor::Local { user: "root".into() }
 }
 
-/// A certificate for `localhost`, and TLS with it.
+/// Returns a certificate for `localhost` and a TLS server that uses it, both created once per process.
 pub(crate) fn tls() -> (Arc<Certificates>, TlsServer) {
     static TLS: LazyLock<(Arc<Certificates>, TlsServer)> = LazyLock::new(|| {
-        let folder = tempfile::tempdir().expect("there is a place for temporary files");
+        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
         let files = CertificateFolder::new(folder.path()).ensure(DOMAINS[0]);
-        let certificates = Certificates::read(&[files.expect("a certificate is made")]).expect("it can be read");
+        let certificates = Certificates::read(&[files.expect("failed to generate a certificate")]).expect("failed to read the certificate");
         let server = TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default());
-        (certificates, server.expect("TLS is set up"))
+        (certificates, server.expect("failed to configure TLS"))
     });
     TLS.clone()
 }
 
 impl Client {
-    /// Sends a stanza, and lets the server settle.
+    /// Acks all received messages, sends a stanza and lets the server settle.
     pub(crate) async fn send(&mut self, stanza: Stanza) {
         self.acknowledge();
         let stanza = stanza.from(self.session.jid.clone());
@@ -198,13 +199,14 @@ impl Client {
     }
 
     pub(crate) async fn send_xml(&mut self, xml: &str) {
-        self.send(Stanza::parse(xml.as_bytes()).expect("it is a stanza")).await;
+        self.send(Stanza::parse(xml.as_bytes()).expect("invalid stanza")).await;
     }
 
-    /// Takes the stanzas that have arrived.
+    /// Drains the session's inbox.
     ///
     /// # Panics
-    /// If one is not well-formed.
+    ///
+    /// Panics if a stanza is not well-formed.
     pub(crate) fn receive(&mut self) -> Vec<Stanza> {
         let (mut stanzas, mut found) = (Vec::new(), VecDeque::new());
         let cx = &mut Context::from_waker(Waker::noop());
@@ -228,7 +230,7 @@ impl Client {
         stanzas
     }
 
-    /// Acknowledges all messages (XEP-0198).
+    /// Acks all received messages (XEP-0198).
     pub(crate) fn acknowledge(&mut self) {
         for row in self.unacknowledged.drain(..).filter_map(|delivery| delivery.log_id) {
             self.router.storage().log().acknowledge(self.session.account.id, [row]);
@@ -236,7 +238,7 @@ impl Client {
         }
     }
 
-    /// Ends the session. The server gets back the messages without an acknowledgement.
+    /// Ends the session, returning unacked messages to the router.
     pub(crate) async fn end(self) {
         self.router.end(&self.session, self.unacknowledged).await;
         settle().await;

@@ -1,4 +1,4 @@
-//! Connections to the server on the loopback interface. They never wait: let the server settle in between.
+//! Non-blocking loopback connections to the server. Callers must let the server settle between sending and receiving.
 
 use std::{
     io::{ErrorKind, Read, Write},
@@ -11,29 +11,30 @@ use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings}
 
 use crate::runtime::Patience;
 
-/// The other end of a connection of the server.
+/// The fuzz target's end of a connection to the server.
 pub(crate) struct Socket {
     stream: TcpStream,
-    /// Bytes from the server that the target has not removed yet.
+    /// Bytes received from the server and not yet consumed.
     pub(crate) received: Vec<u8>,
     /// Whether the server has closed the connection.
     pub(crate) is_closed: bool,
 }
 
-/// A listener of the server on a free port.
+/// Binds a server-side listener to an ephemeral port.
 pub(crate) fn listener(settings: ListenerSettings) -> Listener {
     let limiter = ConnectionLimiter::new(ConnectionLimits::default());
-    Listener::bind((Ipv4Addr::LOCALHOST, 0).into(), settings, limiter).expect("there is a free port")
+    Listener::bind((Ipv4Addr::LOCALHOST, 0).into(), settings, limiter).expect("failed to bind a listener")
 }
 
 impl Socket {
     pub(crate) fn connect(address: SocketAddr) -> Self {
-        Self::new(TcpStream::connect(address).expect("the server listens"))
+        Self::new(TcpStream::connect(address).expect("failed to connect to the server"))
     }
 
     pub(crate) fn new(stream: TcpStream) -> Self {
-        stream.set_nonblocking(true).expect("a socket has this option");
-        // These fail if the connection has ended already. Without the second, closed ones would use up all ports.
+        stream.set_nonblocking(true).expect("failed to set non-blocking mode");
+        // Both calls fail if the connection is already closed. Zero linger keeps closed connections from exhausting the
+        // ephemeral ports.
         let _ = stream.set_nodelay(true);
         let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
         Self {
@@ -43,29 +44,29 @@ impl Socket {
         }
     }
 
-    /// Sends bytes, as far as the server takes them.
+    /// Sends as much of `bytes` as the socket accepts and drops the rest.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }
 
-    /// Tells the server that nothing more comes.
+    /// Shuts down the write half.
     pub(crate) fn finish(&self) {
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// Adds the bytes that have arrived to `received`.
+    /// Appends all available input to `received`.
     pub(crate) fn receive(&mut self) {
         let read = self.stream.read_to_end(&mut self.received);
         self.is_closed |= !read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     }
 
-    /// Ends the connection, and reads the rest. The server must close it, too.
+    /// Shuts down the write half and reads until EOF. Panics if the server never closes its side.
     pub(crate) async fn close(&mut self) {
         self.finish();
         let mut patience = Patience::default();
         self.receive();
         while !self.is_closed {
-            patience.wait("the server keeps a connection that has ended").await;
+            patience.wait("server did not close the connection after EOF").await;
             self.receive();
         }
     }

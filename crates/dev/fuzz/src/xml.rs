@@ -1,8 +1,8 @@
-//! The server's output, as a parser of others sees it.
+//! Validates the server's output with an independent XML parser.
 
 use rxml::{Options, Parse, Parser, WithOptions};
 
-/// Panics unless these bytes are one well-formed element.
+/// Panics unless `xml` is a single well-formed element.
 pub(crate) fn assert_well_formed(xml: &[u8]) {
     let mut parser = Parser::with_options(Options {
         max_token_length: 1 << 24,

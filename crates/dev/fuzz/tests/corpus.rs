@@ -1,4 +1,4 @@
-//! Runs the committed inputs of each target.
+//! Replays each target's checked-in corpus as a regression test.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use fuzz::{TARGETS, Target};
@@ -7,13 +7,13 @@ fn replay(name: &str) {
     let target = Target::named(name).unwrap();
     let mut has_got_through = false;
     for (path, input) in target.corpus() {
-        // Shown only after a failure. The last line names its input.
+        // Output is shown only on failure, where the last line identifies the failing input.
         println!("{}", path.display());
         has_got_through |= (target.run)(&input);
     }
     assert!(
         has_got_through,
-        "no input gets all the way, so fuzzing would find little"
+        "no corpus input completes the happy path, so fuzzing would have poor coverage"
     );
 }
 

@@ -27,7 +27,7 @@ impl User {
     /// These users have mutual presence subscriptions.
     pub(crate) const CONTACTS: [Self; 4] = [Self::Alice, Self::Bob, Self::Carol, Self::Dave];
 
-    /// The bare JID.
+    /// Returns the account's bare JID.
     #[must_use]
     pub fn jid(self) -> String {
         format!("{}@{DOMAIN}", self.name())
@@ -53,16 +53,16 @@ impl User {
 /// A persistent, archived, members-only room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
-    /// Has everyone but Erin.
+    /// All users except Erin are members.
     Lobby,
-    /// Has only Alice and Bob.
+    /// Only Alice and Bob are members.
     Board,
 }
 
 impl Room {
     pub(crate) const ALL: [Self; 2] = [Self::Lobby, Self::Board];
 
-    /// The bare JID.
+    /// Returns the room's bare JID.
     #[must_use]
     pub fn jid(self) -> String {
         format!("{self:?}@conference.{DOMAIN}").to_lowercase()
@@ -101,7 +101,7 @@ impl fmt::Debug for Device {
     }
 }
 
-/// Something that receives messages and has an archive.
+/// A message recipient with its own archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Entity {
     User(User),
@@ -116,7 +116,7 @@ impl Entity {
         }
     }
 
-    /// The users who may read this entity's messages.
+    /// Returns the users who may read this entity's messages.
     pub(crate) fn readers(self) -> Vec<User> {
         match self {
             Self::User(user) => vec![user],

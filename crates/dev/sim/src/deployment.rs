@@ -30,7 +30,7 @@ pub trait Connector: Clone + Send + Sync + 'static {
     /// A byte stream on which the server offers SASL PLAIN.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin;
 
-    /// The cluster size.
+    /// Returns the cluster size.
     fn nodes(&self) -> usize;
 
     /// Connects to a node. The caller applies a timeout, and tries another node after an error.

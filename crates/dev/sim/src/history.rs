@@ -26,13 +26,13 @@ pub(crate) type View = BTreeMap<String, String>;
 pub(crate) enum Event {
     LoggedIn(Device, Node),
     Resumed(Device, Node),
-    /// The device dropped its connection or logged out by choice.
+    /// The device voluntarily dropped its connection or logged out.
     Left(Device),
     /// The stream ended or timed out, for the given reason.
     Disconnected(Device, Node, String),
-    /// Only for the timeline: the device tries again.
+    /// Informational only, since the device retries.
     LoginFailed(Device, Node, String),
-    /// Only for the timeline: the device tries again.
+    /// Informational only, since the device retries.
     RequestFailed(Device, String),
 
     /// Recorded again whenever the device resends the message.
@@ -84,7 +84,7 @@ pub(crate) enum Event {
 pub(crate) struct Delivery {
     pub(crate) message: MessageId,
     pub(crate) device: Device,
-    /// The room that it came from, or else the device's own account.
+    /// The originating room, or the device's own account for direct messages.
     pub(crate) archive: Entity,
     /// The ID that this archive assigned (XEP-0359).
     pub(crate) stanza_id: Option<String>,
@@ -95,7 +95,7 @@ pub(crate) struct Delivery {
 pub(crate) enum Path {
     Live,
     Carbon,
-    /// With a delay stamp (XEP-0203), as from offline storage.
+    /// With a delay stamp (XEP-0203), as used for offline messages.
     Delayed,
     /// In response to an archive query (XEP-0313).
     CatchUp,
@@ -166,13 +166,13 @@ impl Recorder {
         }
     }
 
-    /// A copy of the history so far.
+    /// Returns a snapshot of the history so far.
     #[must_use]
     pub fn history(&self) -> History {
         self.history.lock().clone()
     }
 
-    /// A copy of the history since the last checkpoint.
+    /// Returns a snapshot of the history since the last checkpoint.
     pub(crate) fn current_round(&self) -> History {
         let history = self.history.lock();
         let round = history.events.rsplit(|(_, event)| *event == Event::Checkpoint).next();

@@ -9,7 +9,7 @@ use crate::cast::Revocation;
 /// A node number, starting at 1.
 pub type Node = usize;
 
-/// Something that goes wrong until it is healed.
+/// A failure that is injected into the deployment and persists until healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The process is killed. Healing restarts it.
@@ -37,7 +37,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// One fault of every kind, on random nodes.
+    /// Returns one fault of every kind, shuffled and targeting random nodes.
     fn deck(nodes: usize, rng: &mut Rng) -> Vec<Self> {
         let mut node = || rng.usize(1..=nodes);
         let sender = node();
@@ -58,7 +58,7 @@ impl Fault {
         deck
     }
 
-    /// The nodes that this fault may take out of service.
+    /// Returns the nodes that this fault may take out of service.
     pub(crate) fn victims(self) -> Vec<Node> {
         match self {
             Self::Crash(node)
@@ -74,7 +74,7 @@ impl Fault {
         }
     }
 
-    /// Whether a running node may be unable to read the database.
+    /// Returns whether this fault can cut a running node off from the database.
     pub(crate) fn cuts_database(self) -> bool {
         match self {
             Self::Isolation(_)
@@ -91,7 +91,8 @@ impl Fault {
         }
     }
 
-    /// Faults overlap only if they hit different processes. The clustering switch needs a healthy cluster.
+    /// Returns whether two faults may be active concurrently. They must hit different processes, and toggling
+    /// clustering requires a healthy cluster.
     fn can_overlap(self, other: Self) -> bool {
         let victims = self.victims();
         let both_hit_database = victims.is_empty() && other.victims().is_empty();
@@ -115,14 +116,15 @@ pub(crate) enum Step {
 }
 
 impl Round {
-    /// A round with every kind of revocation and no faults.
+    /// Creates a round with every kind of revocation and no faults.
     #[must_use]
     pub fn fault_free() -> Self {
         let steps = Revocation::ALL.map(|revocation| (Duration::from_secs(10), Step::Revoke(revocation)));
         Self { steps: steps.to_vec() }
     }
 
-    /// An endless schedule for at least two nodes. Each kind of fault leads a round before any leads another.
+    /// Generates an infinite schedule for two or more nodes. Primary faults cycle through every kind before any kind
+    /// repeats.
     pub fn random(nodes: usize, seed: u64) -> impl Iterator<Item = Self> {
         let mut rng = Rng::with_seed(seed);
         let mut deck = Vec::new();
@@ -149,9 +151,9 @@ impl Round {
         for &fault in faults {
             let start = Duration::from_millis(rng.u64(2_000..5_000));
             let end = match fault {
-                // After all other faults, because a node cannot start without the database.
+                // Restart after all other faults have healed, because a node cannot start without the database.
                 Fault::Crash(_) | Fault::Shutdown(_) if faults.len() > 1 => Duration::from_secs(17),
-                // From a hiccup that no lease notices to well past an expulsion.
+                // Ranges from a blip that no lease notices to an outage that gets the node removed from the cluster.
                 _ => start + Duration::from_millis(rng.u64(500..12_000)),
             };
             steps.push((start, Step::Inject(fault)));
@@ -172,7 +174,7 @@ impl Round {
         Self { steps }
     }
 
-    /// The faults in this round.
+    /// Returns the faults that this round injects.
     #[must_use]
     pub fn faults(&self) -> Vec<Fault> {
         let injected = self.steps.iter().filter_map(|(_, step)| match step {

@@ -24,11 +24,11 @@ use crate::{
     schedule::Step,
 };
 
-/// Load after recovery: the five seconds that G4 allows, and some time to observe the effect.
+/// Duration of the load after recovery: the five seconds that G4 allows, plus time to observe the effect.
 const COOL_DOWN: Duration = Duration::from_secs(8);
-/// How long a recovered cluster may take to deliver everything and converge.
+/// Time limit for a recovered cluster to deliver everything and converge.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Short, because a request during a fault holds up the schedule.
+/// Kept short, because a request that stalls during a fault delays the schedule.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const OWNER: User = User::Alice;
@@ -54,14 +54,14 @@ pub async fn run(
         rng: Rng::with_seed(seed),
         clients: BTreeMap::new(),
     };
-    workload.set_up().await.context("cannot set up the workload")?;
+    workload.set_up().await.context("failed to set up the workload")?;
     for round in rounds {
         workload
             .run_round(&round)
             .await
             .with_context(|| format!("in the round with faults {:?}", round.faults()))?;
     }
-    workload.audit().await.context("cannot read the final state")
+    workload.audit().await.context("failed to read the final state")
 }
 
 struct Workload<'a, D, C> {
@@ -187,7 +187,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
             }
             Revocation::Block { user, by } => {
                 self.request(by, xml::set_blocked(&user.jid(), false)).await?;
-                // No specification replays the notifications that the block suppressed.
+                // No XEP requires replaying the notifications that the block suppressed, so publish again.
                 self.request(user, xml::publish_nickname("unblocked")).await
             }
             Revocation::Ban { user, room } => self.request(OWNER, xml::set_affiliation(room, user, "member")).await,
@@ -210,7 +210,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         }
         self.recorder.record(Event::Checkpoint);
 
-        // Otherwise a stale view would be blamed on the next round's faults as well.
+        // Start fresh sessions so that a stale view is not also blamed on the next round's faults.
         if !is_settled {
             for client in self.clients.values() {
                 client.app().needs_new_session = true;
@@ -227,7 +227,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         checker::is_settled(&round)
     }
 
-    /// Collects the authoritative views first, because the checker compares all later ones with those.
+    /// Collects all views, authoritative ones first because the checker treats the first as the reference.
     async fn observe(&self) -> Result<Vec<Event>> {
         self.ensure_synchronised()?;
         let mut observations = Vec::new();
@@ -286,13 +286,13 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         for (device, client) in &self.clients {
             ensure!(
                 client.app().is_synchronised(),
-                "{device:?} cannot log in, join its rooms or catch up"
+                "{device:?} failed to log in, join its rooms or catch up"
             );
         }
         Ok(())
     }
 
-    /// Reads the archives only now, so that a message lost in a later round than its own is still noticed.
+    /// Records the archives and the event feed. Doing this last also catches messages that are lost in a later round.
     async fn audit(&mut self) -> Result<()> {
         for archive in User::ALL
             .map(Entity::User)
@@ -335,7 +335,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
     }
 }
 
-/// Repeats an idempotent action while devices reconnect to a healthy cluster.
+/// Retries an idempotent action while devices reconnect to a healthy cluster.
 async fn retry(mut action: impl AsyncFnMut() -> Result<()>) -> Result<()> {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-//! An authenticator app: computes one-time codes from a secret (TOTP, RFC 6238).
+//! A simulated authenticator app that generates one-time codes (TOTP, RFC 6238).
 
 use data_encoding::BASE32_NOPAD;
 use jiff::Timestamp;
@@ -7,33 +7,33 @@ use storage::{Clock, SystemClock};
 
 const STEP_SECS: i64 = 30;
 
-/// An authenticator app with one secret.
+/// A TOTP generator for a single shared secret.
 pub struct AuthenticatorApp(Vec<u8>);
 
 impl AuthenticatorApp {
-    /// Reads the secret as a page shows it: base 32 in groups.
+    /// Parses a secret as displayed to the user: Base32, in space-separated groups.
     ///
     /// # Panics
-    /// If it is not in base 32.
+    /// If the secret is not valid Base32.
     #[must_use]
     pub fn from_text(written: &str) -> Self {
         let text = written.replace(' ', "");
-        Self(BASE32_NOPAD.decode(text.as_bytes()).expect("the secret is in base 32"))
+        Self(BASE32_NOPAD.decode(text.as_bytes()).expect("secret should be valid Base32"))
     }
 
-    /// The secret in binary form.
+    /// Returns the decoded secret.
     #[must_use]
     pub fn secret(&self) -> &[u8] {
         &self.0
     }
 
-    /// The current code.
+    /// Returns the code for the current system time.
     #[must_use]
     pub fn code(&self) -> String {
         self.code_at(SystemClock.now())
     }
 
-    /// The code at a time.
+    /// Returns the six-digit code for the time step that contains `time`.
     #[must_use]
     pub fn code_at(&self, time: Timestamp) -> String {
         let hash = Hash::Sha1.hmac(&self.0, &[&(time.as_second() / STEP_SECS).to_be_bytes()]);

@@ -1,4 +1,4 @@
-//! A test client on a real connection. Every wait has a deadline.
+//! A test client that talks to a server over a real connection. All waits time out.
 
 use std::net::SocketAddr;
 
@@ -16,22 +16,22 @@ use crate::{
     wire::{Wire, WireEvent},
 };
 
-/// Address of a server, and the encryption of the connection.
+/// A server's socket address and the TLS mode to connect with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Connect {
     /// Plain TCP, then STARTTLS.
     StartTls(SocketAddr),
-    /// Direct TLS.
+    /// TLS from the first byte.
     DirectTls(SocketAddr),
-    /// Never encrypted; only for servers that allow it.
+    /// Unencrypted TCP. The server must be configured to allow this.
     Plain(SocketAddr),
 }
 
-/// A client whose resource is bound.
+/// An authenticated client with a bound resource.
 pub struct Client {
-    /// Full JID.
+    /// The full JID that the server bound.
     pub jid: Jid,
-    /// The connection.
+    /// The underlying connection.
     pub wire: Wire,
     /// Received elements that the test has not read yet.
     waiting: Vec<Element>,
@@ -40,45 +40,45 @@ pub struct Client {
 
 /// An authenticated stream without a bound resource.
 pub struct Unbound {
-    /// The connection.
+    /// The underlying connection.
     pub wire: Wire,
-    /// Features after authentication.
+    /// The stream features offered after authentication.
     pub features: Element,
     bare: Jid,
 }
 
 impl Connect {
-    /// Connects and opens a stream, encrypted as requested. Returns the stream features too.
+    /// Connects, negotiates TLS if requested, and opens a stream. Returns the connection and the stream features.
     pub async fn open(self, host: &str) -> (Wire, Element) {
         let mut wire = match self {
             Self::StartTls(address) | Self::Plain(address) => Wire::plain(address).await,
             Self::DirectTls(address) => Wire::tls(address, host).await,
         }
-        .expect("the server listens");
+        .expect("failed to connect to the server");
         let features = wire.open(host).await;
         if !matches!(self, Self::StartTls(_)) {
             return (wire, features);
         }
         wire.send("<starttls xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>").await;
-        assert!(wire.element().await.is("proceed", ns::TLS), "STARTTLS is accepted");
-        wire.encrypt(host).await.expect("the handshake succeeds");
+        assert!(wire.element().await.is("proceed", ns::TLS), "server rejected STARTTLS");
+        wire.encrypt(host).await.expect("TLS handshake failed");
         let features = wire.open(host).await;
         (wire, features)
     }
 
-    /// Logs in with SCRAM-SHA-256, with channel binding if the connection is encrypted.
+    /// Logs in with SCRAM-SHA-256, using channel binding if the connection is encrypted.
     ///
     /// # Errors
-    /// The server's `<failure/>`.
+    /// Returns the server's `<failure/>` if authentication fails.
     pub async fn log_in(self, jid: &Jid, password: &str) -> Result<Unbound, Element> {
         let (wire, _) = self.open(jid.domain()).await;
         authenticate(wire, jid, password).await
     }
 
-    /// Logs in with PLAIN, the only mechanism of hosts whose accounts are in a directory.
+    /// Logs in with PLAIN, the only mechanism available on hosts backed by a directory service.
     ///
     /// # Errors
-    /// The server's `<failure/>`.
+    /// Returns the server's `<failure/>` if authentication fails.
     pub async fn log_in_plain(self, jid: &Jid, password: &str) -> Result<Unbound, Element> {
         let (mut wire, _) = self.open(jid.domain()).await;
         let local = jid.local().unwrap_or_default();
@@ -97,22 +97,23 @@ impl Connect {
     }
 }
 
-/// Authenticates on an open stream with SCRAM-SHA-256, with channel binding if the connection is encrypted.
+/// Authenticates an open stream with SCRAM-SHA-256, using channel binding if the connection is encrypted.
 ///
 /// # Errors
-/// The server's `<failure/>`.
+/// Returns the server's `<failure/>` if authentication fails.
 ///
 /// # Panics
 /// If the server violates the protocol.
 pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<Unbound, Element> {
     let host = jid.domain();
-    let local = jid.local().expect("an account's JID has a local part");
+    let local = jid.local().expect("account JID should have a localpart");
     let mut scram = Scram::new(Hash::Sha256, local, "rOprNGfwEbeRWgbNEkqO");
     let mut mechanism = "SCRAM-SHA-256";
     if let Some(exporter) = wire.tls_exporter() {
         scram = scram.bound(ChannelBinding::TlsExporter, &exporter);
         mechanism = "SCRAM-SHA-256-PLUS";
     }
+
     let first = STANDARD.encode(scram.first());
     wire.send(format!(
         "<auth xmlns='{}' mechanism='{mechanism}'>{first}</auth>",
@@ -120,12 +121,13 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
     ))
     .await;
     let challenge = expect(&mut wire, "challenge").await?;
-    let (response, verifier) = scram.answer(&challenge, password).expect("the challenge is valid");
+    let (response, verifier) = scram.answer(&challenge, password).expect("invalid SCRAM challenge");
     let response = STANDARD.encode(response);
     wire.send(format!("<response xmlns='{}'>{response}</response>", ns::SASL))
         .await;
+
     let proof = expect(&mut wire, "success").await?;
-    assert_eq!(proof, verifier, "the server proves that it knows the password");
+    assert_eq!(proof, verifier, "SCRAM server signature mismatch");
     let features = wire.open(host).await;
     Ok(Unbound {
         wire,
@@ -134,20 +136,21 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
     })
 }
 
+/// Reads the SASL element `name` and decodes its payload. Any other element is returned as the error.
 async fn expect(wire: &mut Wire, name: &str) -> Result<String, Element> {
     let element = wire.element().await;
     if !element.is(name, ns::SASL) {
         return Err(element);
     }
-    let bytes = STANDARD.decode(element.own_text()).expect("SASL data is base64");
-    Ok(String::from_utf8(bytes).expect("SCRAM messages are UTF-8"))
+    let bytes = STANDARD.decode(element.own_text()).expect("SASL data should be Base64");
+    Ok(String::from_utf8(bytes).expect("SCRAM message should be UTF-8"))
 }
 
 impl Unbound {
     /// Binds a resource.
     ///
     /// # Errors
-    /// The server's `<error/>`.
+    /// Returns the server's error response if binding fails.
     pub async fn bind(mut self, resource: &str) -> Result<Client, Element> {
         self.wire
             .send(format!(
@@ -161,7 +164,7 @@ impl Unbound {
             .and_then(|bind| bind.find("jid", ns::BIND))
         {
             Some(jid) => Ok(Client {
-                jid: jid.own_text().parse().expect("the server sends a valid JID"),
+                jid: jid.own_text().parse().expect("server bound an invalid JID"),
                 wire: self.wire,
                 waiting: Vec::new(),
                 next_id: 0,
@@ -170,7 +173,7 @@ impl Unbound {
         }
     }
 
-    /// The account's bare JID.
+    /// Returns the authenticated account's bare JID.
     #[must_use]
     pub fn bare(&self) -> &Jid {
         &self.bare
@@ -183,7 +186,7 @@ impl Client {
         self.wire.send(xml).await;
     }
 
-    /// Returns the first element that matches, received already or still to come. Others stay for later calls.
+    /// Returns the first matching element, waiting for one if necessary. Other elements are buffered for later calls.
     pub async fn receive(&mut self, what: impl Fn(&Element) -> bool) -> Element {
         if let Some(index) = self.waiting.iter().position(&what) {
             return self.waiting.remove(index);
@@ -193,24 +196,24 @@ impl Client {
                 WireEvent::Element(element) if what(&element) => return element,
                 WireEvent::Element(element) => self.waiting.push(element),
                 other => panic!(
-                    "{} expected a stanza and received {other:?}; unread elements: {:?}",
+                    "{} expected a stanza but received {other:?}; unread elements: {:?}",
                     self.jid, self.waiting
                 ),
             }
         }
     }
 
-    /// The next message.
+    /// Receives the next `<message/>`.
     pub async fn message(&mut self) -> Element {
         self.receive(|element| element.name == "message").await
     }
 
-    /// The next presence.
+    /// Receives the next `<presence/>`.
     pub async fn presence(&mut self) -> Element {
         self.receive(|element| element.name == "presence").await
     }
 
-    /// Sends an IQ with this payload and returns the answer.
+    /// Sends an IQ of type `kind` and waits for the response.
     pub async fn ask(&mut self, kind: &str, to: Option<&str>, payload: &str) -> Element {
         self.next_id += 1;
         let id = format!("ask{}", self.next_id);
@@ -229,8 +232,8 @@ impl Client {
             .await;
     }
 
-    /// Returns everything received so far. It sends a ping first: the server answers in order, so that nothing sent
-    /// before can arrive later.
+    /// Returns all unread elements, using a ping as a barrier: the server responds in order, so anything it sent
+    /// earlier arrives before the ping's response.
     pub async fn all(&mut self) -> Vec<Element> {
         settle_cluster().await;
         self.ask(
@@ -243,7 +246,7 @@ impl Client {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Received elements that the test has not read yet.
+    /// Returns the buffered elements that the test has not read yet.
     #[must_use]
     pub fn waiting(&self) -> &[Element] {
         &self.waiting

@@ -1,13 +1,14 @@
 //! Real databases for tests: each test gets its own, either empty ([`fresh()`]) or with the current schema
 //! ([`migrated()`]).
 //!
-//! PostgreSQL and MariaDB run as an unprivileged user in a temporary directory and
-//! listen only on a socket in it. They end with the process that started them, even if it is killed.
+//! PostgreSQL and MariaDB run as an unprivileged user in a temporary directory and listen only on a Unix socket there.
+//! They shut down with the process that started them, even if that process is killed.
 //!
-//! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select other binaries, as `cargo xtask test --full` does.
+//! `HEARTH_TEST_POSTGRES_BIN` and `HEARTH_TEST_MYSQL_BIN` select alternative binaries, as used by
+//! `cargo xtask test --full`.
 //!
-//! A test process starts its own server when it needs one. A test runner with one process per test starts a single
-//! [`Server`] for all of them and passes its address on: [`Kind::variable`] = [`Server::url`].
+//! By default, a test process starts its own server on demand. A runner that uses one process per test instead starts a
+//! single shared [`Server`] and exports [`Server::url`] in the environment variable named by [`Kind::variable`].
 
 mod fresh;
 mod mariadb;
@@ -31,7 +32,7 @@ pub use replicated::{Galera, PostgresPair, start_pgbouncer};
 pub use server::{Durability, Network, Server};
 pub use session::Session;
 
-/// A kind of database.
+/// A database engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// SQLite: one file per test.
@@ -43,10 +44,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All kinds of database.
+    /// All supported engines.
     pub const ALL: [Self; 3] = [Self::Sqlite, Self::Postgres, Self::Mysql];
 
-    /// The server software that this kind needs.
+    /// Returns the server software that must be installed, or `None` for SQLite.
     #[must_use]
     pub const fn prerequisite(self) -> Option<Prerequisite> {
         match self {
@@ -56,7 +57,8 @@ impl Kind {
         }
     }
 
-    /// Environment variable with the URL of a server that runs already. Its user must be allowed to create databases.
+    /// Returns the environment variable that holds the URL of an already running server. The user in that URL must be
+    /// allowed to create databases.
     #[must_use]
     pub const fn variable(self) -> Option<&'static str> {
         match self {

@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// The most that macOS accepts.
+/// The highest limit that macOS accepts.
 const WANTED: u64 = 10_240;
 
 /// Raises the soft limit as far as allowed. `cargo test` runs one server per core in a single process, which exhausts the
@@ -12,7 +12,7 @@ const WANTED: u64 = 10_240;
 pub fn raise_limit() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("the limit is readable");
-        setrlimit(Resource::RLIMIT_NOFILE, WANTED.clamp(soft, hard), hard).expect("the hard limit allows this");
+        let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("failed to read the file descriptor limit");
+        setrlimit(Resource::RLIMIT_NOFILE, WANTED.clamp(soft, hard), hard).expect("failed to raise the file descriptor limit");
     });
 }

@@ -1,4 +1,4 @@
-//! A transport with a fault, for tests of what a panic does to the other parts of a server.
+//! A fault-injecting transport for testing how a panic affects the rest of the server.
 
 use std::{
     io,
@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use stream::{MemoryTransport, MessageTransport};
 
-/// Works until `has_fault` is set. Then it sends nothing more, and panics when a second message waits.
+/// Behaves normally until `has_fault` is set, then stops flushing and panics when a second message is queued.
 pub(crate) struct FaultyTransport {
     pub(crate) transport: MemoryTransport,
     pub(crate) has_fault: Arc<AtomicBool>,
@@ -38,7 +38,7 @@ impl MessageTransport for FaultyTransport {
     }
 
     fn queue(&mut self, message: Vec<u8>) {
-        assert!(!self.has_fault() || self.pending() == 0, "the fault that a test wants");
+        assert!(!self.has_fault() || self.pending() == 0, "injected transport fault");
         self.transport.queue(message);
     }
 

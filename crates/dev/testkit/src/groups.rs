@@ -6,7 +6,7 @@ use protocol::Jid;
 use router::Router;
 use storage::{AccountId, Group, GroupConfig, HostId, ShownTo};
 
-/// A group of a host.
+/// A handle to a shared roster group on one virtual host.
 pub struct TestGroup<'a> {
     router: &'a Arc<Router>,
     host: HostId,
@@ -14,10 +14,10 @@ pub struct TestGroup<'a> {
 }
 
 impl<'a> TestGroup<'a> {
-    /// Creates a group that is shown in rosters under its name.
+    /// Creates a group that uses `name` as its display name in rosters.
     ///
     /// # Panics
-    /// If that fails.
+    /// If the host is unknown, the group already exists or the query fails.
     pub async fn create(
         router: &'a Arc<Router>,
         domain: &str,
@@ -25,7 +25,7 @@ impl<'a> TestGroup<'a> {
         shown_to: ShownTo,
         viewers: &[&str],
     ) -> Self {
-        let host = router.hosts().id(domain).expect("the domain is one of ours");
+        let host = router.hosts().id(domain).expect("unknown host");
         let this = Self {
             router,
             host,
@@ -33,25 +33,25 @@ impl<'a> TestGroup<'a> {
         };
         let config = config(name, shown_to, viewers);
         let made = router.storage().groups().create(host, name, &config);
-        assert!(made.await.expect("the database answers"), "{name} is new");
+        assert!(made.await.expect("database query failed"), "group {name} already exists");
         this
     }
 
-    /// Changes who sees the group.
+    /// Changes the group's visibility.
     ///
     /// # Panics
-    /// If that fails.
+    /// If the update fails.
     pub async fn show_to(&self, shown_to: ShownTo, viewers: &[&str]) {
         let groups = self.router.storage().groups();
         let config = config(&self.name, shown_to, viewers);
         let changed = groups.change(self.host, &self.name, &config);
-        assert!(changed.await.expect("the database answers"));
+        assert!(changed.await.expect("database query failed"));
     }
 
-    /// Adds existing accounts.
+    /// Adds existing accounts to the group.
     ///
     /// # Panics
-    /// If that fails.
+    /// If any of the accounts cannot be added.
     pub async fn add(&self, members: &[&Jid]) {
         let mut accounts = Vec::new();
         for member in members {
@@ -62,10 +62,10 @@ impl<'a> TestGroup<'a> {
             .storage()
             .groups()
             .add_members(self.group().await.number, &accounts);
-        assert_eq!(added.await.expect("the database answers"), members.len());
+        assert_eq!(added.await.expect("database query failed"), members.len());
     }
 
-    /// Removes an account.
+    /// Removes a member from the group.
     ///
     /// # Panics
     /// If the account is not a member.
@@ -76,26 +76,26 @@ impl<'a> TestGroup<'a> {
             .storage()
             .groups()
             .remove_member(self.group().await.number, account);
-        assert!(removed.await.expect("the database answers"));
+        assert!(removed.await.expect("database query failed"));
     }
 
     /// Deletes the group.
     ///
     /// # Panics
-    /// If that fails.
+    /// If the group cannot be deleted.
     pub async fn delete(self) {
         let deleted = self.router.storage().groups().delete(self.host, &self.name);
-        assert!(deleted.await.expect("the database answers"));
+        assert!(deleted.await.expect("database query failed"));
     }
 
     async fn group(&self) -> Group {
         let group = self.router.storage().groups().get(self.host, &self.name).await;
-        group.expect("the database answers").expect("the group exists")
+        group.expect("database query failed").expect("group not found")
     }
 
     async fn account(&self, jid: &Jid) -> AccountId {
-        let account = self.router.accounts().find(jid).await.expect("the database answers");
-        account.expect("members have accounts").id
+        let account = self.router.accounts().find(jid).await.expect("database query failed");
+        account.expect("member account not found").id
     }
 }
 

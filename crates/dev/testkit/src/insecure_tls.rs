@@ -1,4 +1,4 @@
-//! TLS for clients that accept any certificate.
+//! TLS client configuration that skips certificate validation.
 
 mod verifier;
 
@@ -8,7 +8,7 @@ use rustls::{ClientConfig, crypto::aws_lc_rs};
 
 use verifier::AcceptAnyCertificate;
 
-/// Client configuration without authentication of the server.
+/// Returns a client configuration that does not authenticate the server.
 ///
 /// # Panics
 /// If the TLS library supports neither TLS 1.2 nor 1.3.
@@ -21,7 +21,7 @@ pub fn client_config() -> ClientConfig {
     };
     ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("the provider knows TLS 1.2 and 1.3")
+        .expect("provider should support TLS 1.2 and 1.3")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth()

@@ -1,5 +1,5 @@
-//! Clients that are interested in nodes (XEP-0163): they announce it with entity capabilities (XEP-0115), and the server
-//! asks what these mean.
+//! Simulates clients that request PEP notifications (XEP-0163). A client advertises its interests through entity
+//! capabilities (XEP-0115), which the server resolves with a disco query.
 
 use protocol::{
     Kind, Stanza, ns,
@@ -8,11 +8,11 @@ use protocol::{
 
 use crate::test_router::{Client, Harness};
 
-/// Makes a client available that is interested in these nodes, and answers the server's request for its features.
-/// Returns what else it received.
+/// Sends available presence with `+notify` features for the given PubSub nodes and responds to the server's disco
+/// query. Returns all other stanzas that the client received.
 ///
 /// # Panics
-/// If a request has no id.
+/// If a disco query has no ID.
 pub async fn appears(harness: &Harness, client: &mut Client, nodes: &[&str]) -> Vec<Stanza> {
     let mut features: Vec<String> = nodes.iter().map(|node| format!("{node}+notify")).collect();
     features.push(ns::DISCO_INFO.to_owned());
@@ -24,11 +24,12 @@ pub async fn appears(harness: &Harness, client: &mut Client, nodes: &[&str]) -> 
     let caps = Caps {
         hash: Some("sha-1".to_owned()),
         node: "urn:test".to_owned(),
-        ver: info.verification().expect("each feature is there once"),
+        ver: info.verification().expect("features should be unique"),
     };
     client
         .sends(&format!("<presence>{}</presence>", caps.to_element().to_xml()))
         .await;
+
     let mut received = Vec::new();
     for _ in 0..20 {
         while let Some(stanza) = client.next_stanza() {
@@ -37,8 +38,8 @@ pub async fn appears(harness: &Harness, client: &mut Client, nodes: &[&str]) -> 
                 received.push(stanza);
                 continue;
             }
-            let id = stanza.id.expect("a request has an id");
-            let asker = stanza.from.expect("the router stamps every stanza");
+            let id = stanza.id.expect("disco query should have an ID");
+            let asker = stanza.from.expect("router should stamp `from` on every stanza");
             let answer = info.to_element().to_xml();
             client
                 .sends(&format!("<iq type='result' id='{id}' to='{asker}'>{answer}</iq>"))
@@ -49,7 +50,7 @@ pub async fn appears(harness: &Harness, client: &mut Client, nodes: &[&str]) -> 
     received
 }
 
-/// Gives all tasks of the server a turn.
+/// Yields to the server's tasks and waits for background work to finish.
 pub async fn works(harness: &Harness) {
     tokio::task::yield_now().await;
     harness.settled().await;

@@ -3,17 +3,17 @@
 use auth::{InvitationToken, SystemRandom};
 use storage::{InvitationAdded, InvitationPurpose, NewInvitation, Storage};
 
-/// Stores an invitation that creates one account within an hour, and returns its token. `change` may change everything
-/// but the token.
+/// Stores a single-use account invitation that expires in an hour, and returns its token. `change` may override any
+/// field except the token.
 ///
 /// # Panics
-/// If the database refuses it.
+/// If the invitation cannot be stored.
 pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut NewInvitation)) -> String {
-    let host = storage.hosts().find(domain).await.expect("the database answers");
+    let host = storage.hosts().find(domain).await.expect("database query failed");
     let token = InvitationToken::generate(&SystemRandom);
     let mut new = NewInvitation {
         token_hash: token.hash(),
-        host: host.expect("the host exists"),
+        host: host.expect("unknown host"),
         made_by: "a test".to_owned(),
         parent: storage::Parent::SERVER,
         purpose: InvitationPurpose::Account,
@@ -25,7 +25,7 @@ pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut Ne
         card: None,
     };
     change(&mut new);
-    let added = storage.invitations().add(&new).await.expect("the database answers");
+    let added = storage.invitations().add(&new).await.expect("database query failed");
     assert!(matches!(added, InvitationAdded::Done(_)), "{added:?}");
     token.reveal().to_owned()
 }

@@ -1,4 +1,5 @@
-//! Servers and databases for tests.
+//! Test infrastructure: in-process servers and clusters, scripted clients, fake external services and disposable
+//! databases.
 
 pub mod authenticator_app;
 pub mod client;

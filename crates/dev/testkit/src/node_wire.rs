@@ -1,7 +1,7 @@
 //! Byte snapshots of the node-to-node protocol, in `tests/wire/`.
 //!
-//! Samples are derived from a type's `Deserialize` implementation, and cover every variant of every enum that it
-//! contains. So adding, removing, reordering or retyping a variant or field always changes a snapshot.
+//! Samples are derived from a type's `Deserialize` implementation and cover every variant of every nested enum, so
+//! adding, removing, reordering or retyping a variant or field always changes a snapshot.
 
 mod sampler;
 

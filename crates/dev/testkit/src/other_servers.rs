@@ -1,4 +1,4 @@
-//! All other servers, played by the test: it reads what a router sends to foreign domains.
+//! A stand-in for federation that captures the stanzas a router sends to remote domains.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -11,23 +11,23 @@ use crate::{
     test_router::{element, matches_element},
 };
 
-/// Address of the push service (XEP-0357).
+/// JID of the fake push service (XEP-0357).
 const PUSH_SERVICE: &str = "push.example";
-/// Turns that the tasks get to send a notification. They do not wait for a clock.
+/// Number of times to yield so that background tasks can send their notifications. No timers are involved.
 const TURNS: usize = 20;
 
-/// Request that registers a device with the push service, for [`OtherServers::woken`].
+/// Builds a request that registers a device with the fake push service. See [`OtherServers::woken`].
 #[must_use]
 pub fn enable_push(node: &str) -> String {
     format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{PUSH_SERVICE}' node='{node}'/></iq>")
 }
 
-/// Stanzas for other servers that the test has not read yet. Clones share them.
+/// A queue of unread stanzas addressed to remote servers. Clones share the queue.
 #[derive(Clone, Default)]
 pub struct OtherServers(Arc<Mutex<VecDeque<Stanza>>>);
 
 impl OtherServers {
-    /// Takes the place of all other servers for this router.
+    /// Starts capturing all stanzas that `router` sends to remote servers.
     #[must_use]
     pub fn of(router: &Router) -> Self {
         let others = Self::default();
@@ -38,50 +38,51 @@ impl OtherServers {
         others
     }
 
-    /// Asserts that the next stanza is this one. `*` matches any value of an attribute and any content of an element.
+    /// Asserts that the next stanza matches `xml`, in which `*` stands for any attribute value or element content.
     ///
     /// # Panics
-    /// If the next stanza is another one, or there is none.
+    /// If the queue is empty or the stanza does not match.
     #[track_caller]
     pub fn receive(&self, xml: &str) {
         match self.0.lock().pop_front() {
             Some(stanza) => assert!(
                 matches_element(&stanza.to_element(), &element(xml)),
-                "other servers expected\n  {xml}\nand received\n  {}",
+                "remote servers expected\n  {xml}\nbut received\n  {}",
                 stanza.to_xml()
             ),
-            None => panic!("other servers expected\n  {xml}\nand received nothing"),
+            None => panic!("remote servers expected\n  {xml}\nbut received nothing"),
         }
     }
 
-    /// Asserts that there is no further stanza.
+    /// Asserts that all stanzas have been read.
     ///
     /// # Panics
-    /// If there is one.
+    /// If the queue is not empty.
     #[track_caller]
     pub fn receive_nothing(&self) {
         if let Some(stanza) = self.0.lock().pop_front() {
-            panic!("other servers expected nothing and received\n  {}", stanza.to_xml());
+            panic!("remote servers expected nothing but received\n  {}", stanza.to_xml());
         }
     }
 
-    /// Takes all stanzas.
+    /// Removes and returns all unread stanzas.
     #[must_use]
     pub fn take(&self) -> Vec<Stanza> {
         self.0.lock().drain(..).collect()
     }
 
-    /// Takes all stanzas that the test has not read yet.
+    /// Removes and returns all unread stanzas. Equivalent to `take`.
     #[must_use]
     pub fn take_all(&self) -> Vec<Stanza> {
         self.0.lock().drain(..).collect()
     }
 
-    /// Accepts the notifications for the push service, and returns their nodes. Other stanzas stay.
+    /// Acknowledges pending push notifications and returns the PubSub nodes they were published to. Other stanzas
+    /// remain queued.
     pub async fn woken(&self, router: &Arc<Router>) -> Vec<String> {
         let mut nodes = Vec::new();
         for _ in 0..TURNS {
-            // The next notification of a device waits until the last answer is stored.
+            // A device's next notification is not sent until the previous response has been stored.
             router.settled().await;
             across_nodes::settle(router).await;
             tokio::task::yield_now().await;

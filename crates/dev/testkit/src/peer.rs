@@ -1,6 +1,6 @@
-//! Another server at the end of a stream, played by the test. Each step panics if it fails.
+//! A scripted remote server for s2s stream tests. Every step panics on failure.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "a failed step should fail the test")]
 
 use std::{
     io,
@@ -20,17 +20,17 @@ use tokio::{
 };
 use transport::Io;
 
-/// Beginning of a stream header. The attributes `to`, `from` and `version` follow.
+/// An unterminated stream header, to which callers append the `to`, `from` and `version` attributes.
 pub const HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='jabber:server:dialback' \
     xmlns:stream='http://etherx.jabber.org/streams'";
-/// Features of a server with dialback.
+/// Stream features that advertise dialback.
 const FEATURES: &str = "<stream:features><dialback xmlns='urn:xmpp:features:dialback'/></stream:features>";
-/// The stream feature for acknowledgements.
+/// The stream feature that advertises stream management.
 pub const ACKS: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
 /// Timeout for every step. Generous, because the machine may be busy.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// An unencrypted connection.
+/// The remote end of an unencrypted s2s connection.
 pub struct Peer(Box<dyn Connection>);
 
 impl Peer {
@@ -44,14 +44,15 @@ impl Peer {
         Self::over(listener.accept().await.unwrap().0)
     }
 
-    /// Connects from another address of the loopback network, such as `[127, 0, 1, 1]`.
+    /// Connects from a specific loopback IP address, such as `[127, 0, 1, 1]`.
     pub async fn connect_from(source: [u8; 4], address: SocketAddr) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((source, 0).into()).unwrap();
         Self::over(socket.connect(address).await.unwrap())
     }
 
-    /// Accepts a stream with these features and with any dialback key, up to its first stanza.
+    /// Accepts a connection and negotiates the stream until it is ready for stanzas, advertising `features` and
+    /// accepting any dialback key.
     pub async fn accept_stream(listener: &TcpListener, features: &str) -> Self {
         let mut peer = Self::accept(listener).await;
         peer.next().await.unwrap();
@@ -60,7 +61,7 @@ impl Peer {
         ))
         .await;
         let Some(Dialback::Claim { domains, .. }) = Dialback::parse(&peer.element().await) else {
-            panic!("expected a claim");
+            panic!("expected a dialback request");
         };
         let (domains, outcome) = (domains.reversed(), Outcome::Valid);
         let answer = Dialback::ClaimAnswer { domains, outcome }.to_xml();
@@ -83,17 +84,17 @@ impl Peer {
     /// Sends raw XML.
     pub async fn send(&mut self, xml: &str) {
         self.0.write_xml(xml.as_bytes());
-        // The other end may have closed the connection. What it has sent before can still be read.
+        // Ignore write errors: if the server has closed the connection, its earlier output can still be read.
         let _ = self.0.flush().await;
     }
 
-    /// The next frame, or the end of the connection.
+    /// Receives the next frame, or returns an error if the connection has closed.
     pub async fn next(&mut self) -> io::Result<Frame> {
         let frame = timeout(DEADLINE, self.next_without_deadline()).await;
-        frame.expect("something comes in time")
+        frame.expect("timed out waiting for a frame")
     }
 
-    /// Like [`Self::next`], for a stream that may be quiet for long.
+    /// Like [`Self::next`], but never times out. Use this for streams that may stay idle.
     pub async fn next_without_deadline(&mut self) -> io::Result<Frame> {
         match self.0.next_frame().await {
             Ok(frame) => Ok(frame),
@@ -102,15 +103,15 @@ impl Peer {
         }
     }
 
-    /// The next element that is no stanza.
+    /// Receives the next frame, which must be a non-stanza element.
     pub async fn element(&mut self) -> Element {
         match self.next().await.unwrap() {
             Frame::Element(element) => element,
-            other => panic!("expected an element and received {other:?}"),
+            other => panic!("expected an element, got {other:?}"),
         }
     }
 
-    /// Opens a stream as this domain. Returns the features.
+    /// Opens a stream between the given domains and returns the stream features.
     pub async fn open(&mut self, from: &str, to: &str) -> Element {
         self.send(&format!("{HEADER} from='{from}' to='{to}' version='1.0'>"))
             .await;
@@ -118,13 +119,13 @@ impl Peer {
         self.element().await
     }
 
-    /// Answers the header of a server that has connected.
+    /// Reads the connecting server's stream header and responds with a header and the dialback feature.
     pub async fn answer_header(&mut self) {
         assert!(matches!(self.next().await.unwrap(), Frame::Open(_)));
         self.send(&format!("{HEADER} id='x' version='1.0'>{FEATURES}")).await;
     }
 
-    /// Condition of the error that ends the stream.
+    /// Reads until a stream error arrives and returns its condition.
     pub async fn stream_error(&mut self) -> StreamCondition {
         loop {
             match self.next().await.unwrap() {
@@ -138,7 +139,7 @@ impl Peer {
     }
 }
 
-/// Starts a server that confirms every dialback key, as one does that belongs to an attacker.
+/// Starts a server that confirms every dialback key, as an attacker's server would.
 pub async fn confirming_server() -> SocketAddr {
     let (listener, address) = listener().await;
     tokio::spawn(async move {
@@ -146,7 +147,7 @@ pub async fn confirming_server() -> SocketAddr {
             let mut peer = Peer::accept(&listener).await;
             peer.answer_header().await;
             let Some(Dialback::Verify { domains, id, .. }) = Dialback::parse(&peer.element().await) else {
-                panic!("expected a verification of a key");
+                panic!("expected a dialback verification request");
             };
             let (domains, outcome) = (domains.reversed(), Outcome::Valid);
             let answer = Dialback::VerifyAnswer { domains, id, outcome }.to_xml();
@@ -157,7 +158,7 @@ pub async fn confirming_server() -> SocketAddr {
     address
 }
 
-/// A listener at a free port, and its address.
+/// Binds a listener to a free loopback port and returns it with its socket address.
 pub async fn listener() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();

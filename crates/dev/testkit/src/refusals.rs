@@ -1,13 +1,13 @@
-//! Errors that clients of a test receive.
+//! Helpers for inspecting the stanza errors that test clients receive.
 
 use protocol::{Condition, Kind, StanzaError};
 
 use crate::test_router::Client;
 
-/// Condition of the error that the client receives next.
+/// Returns the error condition of the client's next stanza.
 ///
 /// # Panics
-/// If the next stanza is no error, or there is none.
+/// If there is no unread stanza, or the next one is not an error.
 #[track_caller]
 pub fn refusal(client: &mut Client) -> Condition {
     let Some(stanza) = client.next_stanza() else {
@@ -15,20 +15,20 @@ pub fn refusal(client: &mut Client) -> Condition {
     };
     let error = StanzaError::of(&stanza);
     error
-        .unwrap_or_else(|| panic!("this is no error: {}", stanza.to_xml()))
+        .unwrap_or_else(|| panic!("expected an error stanza, got {}", stanza.to_xml()))
         .condition
 }
 
-/// Sends a stanza and returns the condition of the error.
+/// Sends a stanza and returns the resulting error condition.
 ///
 /// # Panics
-/// If the next stanza is no error, or there is none.
+/// If there is no unread stanza, or the next one is not an error.
 pub async fn refused(client: &mut Client, xml: &str) -> Condition {
     client.sends(xml).await;
     refusal(client)
 }
 
-/// Sends a request, and returns the condition of the error; `None` if it was granted.
+/// Sends an IQ request and returns the response's error condition, or `None` on success.
 ///
 /// # Panics
 /// If there is no response.
@@ -37,5 +37,5 @@ pub async fn response_error(client: &mut Client, request: &str) -> Option<Condit
     client.sends(request).await;
     let mut received = std::iter::from_fn(|| client.next_stanza());
     let response = received.find(|stanza| matches!(stanza.kind, Kind::Iq(_)));
-    StanzaError::of(&response.expect("every request has a response")).map(|error| error.condition)
+    StanzaError::of(&response.expect("no response to the request")).map(|error| error.condition)
 }

@@ -1,4 +1,4 @@
-//! A server with the protocol of S3, for one bucket in memory. It checks no signatures.
+//! A fake S3 server with a single in-memory bucket. Request signatures are not verified.
 
 use std::{collections::HashMap, io, sync::Arc};
 
@@ -10,10 +10,10 @@ use tokio::{
 };
 use uploads::S3Settings;
 
-/// Smallest part of an object that S3 takes, except for the last one.
+/// S3's minimum size for all but the last part of a multipart upload.
 pub const PART_BYTES_MIN: usize = 5 * 1024 * 1024;
 
-/// The server. It runs until the test's runtime ends.
+/// A handle to the fake server, which runs until the test's runtime shuts down.
 pub struct S3Server {
     endpoint: String,
     bucket: Arc<Mutex<Bucket>>,
@@ -22,9 +22,9 @@ pub struct S3Server {
 #[derive(Default)]
 struct Bucket {
     objects: HashMap<String, Bytes>,
-    /// Parts of the objects that are not complete, by path.
+    /// Parts of in-progress multipart uploads, keyed by path.
     uploads: HashMap<String, Vec<Vec<u8>>>,
-    /// Number of a part that is refused, from 1.
+    /// The 1-based number of the part to reject.
     refused_part: Option<usize>,
 }
 
@@ -32,12 +32,12 @@ struct Request {
     method: String,
     path: String,
     query: String,
-    /// First and last byte.
+    /// The requested byte range, inclusive.
     range: Option<(usize, usize)>,
     body: Vec<u8>,
 }
 
-/// Status, headers with their line ends, and body.
+/// Status code, CRLF-terminated header lines, and body.
 type Response = (u16, String, Bytes);
 
 impl S3Server {
@@ -46,8 +46,8 @@ impl S3Server {
     /// # Panics
     /// If no port is free.
     pub async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-        let endpoint = format!("http://{}", listener.local_addr().expect("it listens"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+        let endpoint = format!("http://{}", listener.local_addr().expect("listener should be bound"));
         let bucket = Arc::<Mutex<Bucket>>::default();
         let served = Arc::clone(&bucket);
         tokio::spawn(async move {
@@ -58,7 +58,7 @@ impl S3Server {
         Self { endpoint, bucket }
     }
 
-    /// Settings for a client of this server.
+    /// Returns the client settings for connecting to this server.
     #[must_use]
     pub fn settings(&self) -> S3Settings {
         S3Settings {
@@ -70,12 +70,12 @@ impl S3Server {
         }
     }
 
-    /// Refuses this part of every object from now on. The first one has the number 1.
+    /// Rejects the part with this 1-based number in all subsequent multipart uploads.
     pub fn refuse_part(&self, number: usize) {
         self.bucket.lock().refused_part = Some(number);
     }
 
-    /// Whether there is no object, and no upload that has begun.
+    /// Returns whether the bucket has no objects and no in-progress uploads.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let bucket = self.bucket.lock();
@@ -83,7 +83,7 @@ impl S3Server {
     }
 }
 
-/// Answers one request, and closes the connection.
+/// Serves a single request and closes the connection.
 async fn serve(socket: TcpStream, bucket: Arc<Mutex<Bucket>>) -> io::Result<()> {
     let mut socket = BufReader::new(socket);
     let request = Request::read(&mut socket).await?;
@@ -98,7 +98,7 @@ async fn serve(socket: TcpStream, bucket: Arc<Mutex<Bucket>>) -> io::Result<()> 
 impl Request {
     async fn read(socket: &mut BufReader<TcpStream>) -> io::Result<Self> {
         let mut head = String::new();
-        // An empty line ends the head.
+        // An empty line terminates the headers.
         while socket.read_line(&mut head).await? > 2 {}
         let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name));
         let length = header("content-length: ").and_then(|length| length.parse().ok());

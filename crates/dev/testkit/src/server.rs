@@ -33,31 +33,31 @@ use crate::{
     wire::Wire,
 };
 
-/// Default host of all stories.
+/// The default virtual host for stories.
 pub const HOST: &str = "hearth.test";
 /// Password of every test account.
 pub const PASSWORD: &str = "Vom Eise befreit";
 
-/// Settings that differ from the defaults.
+/// Configuration for a test server.
 #[derive(Clone, Default)]
 pub struct Setup {
-    /// Limits on connections.
+    /// Connection limits, shared by both listeners.
     pub connections: ConnectionLimits,
-    /// Client streams.
+    /// Client stream settings.
     pub c2s: c2s::Settings,
-    /// Routing.
+    /// Router settings.
     pub router: router::Settings,
-    /// Authentication. The iteration count is always the minimum, to save time.
+    /// Authentication settings. The iteration count is always overridden with the minimum to keep tests fast.
     pub auth: auth::Settings,
-    /// Features.
+    /// IM feature settings.
     pub features: im::Settings,
-    /// Hosts besides [`HOST`].
+    /// Virtual hosts to serve in addition to [`HOST`].
     pub more_hosts: Vec<String>,
-    /// The database.
+    /// The database engine. Defaults to the one named by `HEARTH_STORY_DATABASE`, or SQLite.
     pub database: Option<Kind>,
 }
 
-/// The same pepper for all test servers, so that login tokens work on each of them.
+/// A constant pepper, so that a login token is valid on every test server.
 struct FixedPepper;
 
 impl TokenPepper for FixedPepper {
@@ -72,17 +72,17 @@ impl TokenPepper for FixedPepper {
 
 /// A running server.
 pub struct Server {
-    /// Address for STARTTLS.
+    /// Socket address of the STARTTLS listener.
     pub starttls: SocketAddr,
-    /// Address for direct TLS.
+    /// Socket address of the direct TLS listener.
     pub direct_tls: SocketAddr,
-    /// The router, for tests that look inside.
+    /// The router, for tests that inspect internal state.
     pub router: Arc<Router>,
-    /// Authentication.
+    /// Creates and verifies credentials.
     pub authenticator: Authenticator,
-    /// Client streams.
+    /// The c2s server behind both listeners.
     pub clients: Arc<c2s::Server>,
-    /// Live settings of client streams. They apply to new connections.
+    /// Live client stream settings. Changes apply to new connections.
     pub c2s_settings: Arc<ArcSwap<c2s::Settings>>,
     /// The other nodes, if the story runs across nodes.
     cluster: Option<Arc<SocketCluster>>,
@@ -97,14 +97,14 @@ impl Server {
         Self::with(Setup::default()).await
     }
 
-    /// Starts a server with other settings.
+    /// Starts a server with custom settings.
     ///
     /// # Panics
-    /// If it does not start.
+    /// If the server fails to start.
     pub async fn with(setup: Setup) -> Self {
         let database = databases::migrated(setup.database.unwrap_or_else(chosen))
             .await
-            .expect("a fresh database");
+            .expect("failed to create the database");
         let database = Arc::new(database);
         if StoryCluster::is_requested() {
             return Box::pin(Self::across_nodes(&database, setup)).await;
@@ -119,23 +119,23 @@ impl Server {
         first
     }
 
-    /// Starts a server on a shared database. `node` makes its message ids unique.
+    /// Starts a node on a shared database. `node` keeps its message IDs distinct from those of its peers.
     pub(crate) async fn over(database: &Arc<TestDatabase>, node: u16, setup: Setup) -> Self {
         Self::open(database, node, setup, false).await
     }
 
     async fn open(database: &Arc<TestDatabase>, node: u16, setup: Setup, cache_logins: bool) -> Self {
-        let files = TempDir::new().expect("a temporary directory");
+        let files = TempDir::new().expect("failed to create a temporary directory");
         let options = storage::Options {
             node,
             cache_logins,
             ..storage::Options::new(database.url())
         };
         let platform = Platform::system();
-        let storage = platform.open_storage(&options).await.expect("the database opens");
+        let storage = platform.open_storage(&options).await.expect("failed to open the database");
         let mut domains = vec![HOST.to_owned()];
         domains.extend(setup.more_hosts);
-        let hosts = storage.hosts().seed(&domains).await.expect("hosts are seeded");
+        let hosts = storage.hosts().seed(&domains).await.expect("failed to seed hosts");
 
         let cheap = auth::Settings {
             iterations: 4096,
@@ -144,7 +144,7 @@ impl Server {
         let authenticator = platform
             .authenticator(&storage, cheap, Some(Arc::new(FixedPepper)))
             .await
-            .expect("secrets are made");
+            .expect("failed to create the authenticator");
         authenticator.set_allowed_networks(auth::admission::AllowedNetworks {
             users: setup.c2s.allowed.clone(),
             ..Default::default()
@@ -161,7 +161,7 @@ impl Server {
             ..Parts::default()
         };
         let server = assembly::Server::assemble(storage, hosts, authenticator, parts).await;
-        let server = server.expect("the server is assembled");
+        let server = server.expect("failed to assemble the server");
         let clients = Arc::clone(server.clients());
         tokio::spawn(server.router.clone().follow_sharing());
 
@@ -197,21 +197,21 @@ impl Server {
     /// # Panics
     /// If the account cannot be created.
     pub async fn account_named(&self, local: &str) -> Jid {
-        let jid = Jid::from_parts(Some(local), HOST, None).expect("a valid name");
+        let jid = Jid::from_parts(Some(local), HOST, None).expect("invalid account name");
         let credentials = self
             .authenticator
             .make_credentials(PASSWORD)
             .await
-            .expect("a valid password");
-        let host = self.router.hosts().id(HOST).expect("seeded");
+            .expect("failed to derive credentials");
+        let host = self.router.hosts().id(HOST).expect("default host should exist");
         let storage = self.router.storage();
-        let local = jid.local().expect("just made");
+        let local = jid.local().expect("JID should have a localpart");
         storage
             .accounts()
             .create(host, local, &credentials)
             .await
-            .expect("the database works")
-            .expect("a fresh name");
+            .expect("database query failed")
+            .expect("account already exists");
         jid
     }
 
@@ -224,20 +224,21 @@ impl Server {
         let unbound = Connect::DirectTls(address)
             .log_in(account, PASSWORD)
             .await
-            .expect("the password is right");
-        unbound.bind(resource).await.expect("the resource is free")
+            .expect("login failed");
+        unbound.bind(resource).await.expect("failed to bind the resource")
     }
 
-    /// The direct TLS address for this client. Across nodes, settles the cluster and returns the client's own node.
+    /// Returns the direct TLS socket address for a client. If the story runs across nodes, settles the cluster first
+    /// and picks the node reserved for that client.
     pub(crate) async fn address_for(&self, account: &Jid, resource: &str) -> SocketAddr {
         let Some(cluster) = &self.cluster else {
             return self.direct_tls;
         };
         settle_cluster().await;
-        cluster.address_for(&account.with_resource(resource).expect("a valid resource"))
+        cluster.address_for(&account.with_resource(resource).expect("invalid resource"))
     }
 
-    /// Creates an account and logs in with one available client.
+    /// Creates an account and returns a logged-in client that has sent initial presence.
     pub async fn user(&self, name: &str) -> Client {
         let account = self.account(name).await;
         let mut client = self.client(&account, "sofa").await;
@@ -245,7 +246,7 @@ impl Server {
         client
     }
 
-    /// Subscribes two users to each other (RFC 6121 §3) and waits until both have all notifications.
+    /// Sets up a mutual presence subscription (RFC 6121 §3) and consumes the resulting notifications.
     pub async fn make_contacts(&self, one: &mut Client, other: &mut Client) {
         for _ in 0..2 {
             let to = other.jid.to_bare();
@@ -267,7 +268,7 @@ impl Server {
         other.all().await;
     }
 
-    /// Connects by text messages in memory, as a WebSocket behind a proxy would.
+    /// Connects over an in-memory message transport, simulating a WebSocket behind a proxy.
     #[must_use]
     pub fn text_messages(&self) -> Wire {
         let (server_end, client_end) = memory_pair(64 << 10);
@@ -275,8 +276,8 @@ impl Server {
         Wire::text_messages(client_end)
     }
 
-    /// Connects by text messages, too. Once `has_fault` is set, the stream's task keeps the first stanza for the client
-    /// and panics at the second.
+    /// Connects over an in-memory transport with fault injection. Once `has_fault` is set, the stream task withholds
+    /// the first outgoing stanza and panics on the second.
     #[must_use]
     pub fn text_messages_until(&self, has_fault: &Arc<AtomicBool>) -> Wire {
         let (transport, client_end) = memory_pair(64 << 10);
@@ -297,28 +298,28 @@ impl Server {
         self.clients.serve_connection(Box::new(connection), peer, None);
     }
 
-    /// Makes the database hang for logins, until the returned value is dropped. Only with PostgreSQL.
+    /// Makes login queries hang until the returned guard is dropped.
     ///
     /// # Panics
-    /// If the database is another one.
+    /// If the database is not PostgreSQL.
     pub async fn lock_accounts(&self) -> AccountsLock {
         let locked = self.database.lock_accounts().await;
-        locked.expect("PostgreSQL locks the table")
+        locked.expect("failed to lock the accounts table (requires PostgreSQL)")
     }
 
-    /// Stops as on SIGTERM.
+    /// Shuts down gracefully, as on SIGTERM.
     pub async fn stop(&self) {
         self.clients.stop(Duration::from_secs(10)).await;
     }
 
-    /// Stops the server, and starts one with default settings on its database.
+    /// Stops the server and starts a new one on the same database, with default settings.
     pub async fn restart(&self) -> Self {
         self.stop().await;
         Self::open(&self.database, 1, Setup::default(), false).await
     }
 }
 
-/// The database for stories: SQLite, or the one named by `HEARTH_STORY_DATABASE`.
+/// Returns the database engine named by `HEARTH_STORY_DATABASE`, defaulting to SQLite.
 pub(crate) fn chosen() -> Kind {
     match std::env::var("HEARTH_STORY_DATABASE").as_deref() {
         Ok("postgres") => Kind::Postgres,
@@ -333,11 +334,11 @@ fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
         .map(|domain| {
             CertificateFolder::new(files.path())
                 .ensure(domain)
-                .expect("a certificate is made")
+                .expect("failed to generate a certificate")
         })
         .collect();
-    let certificates = Certificates::read(&pairs).expect("the files were just created");
-    TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).expect("TLS is set up")
+    let certificates = Certificates::read(&pairs).expect("failed to read the generated certificates");
+    TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).expect("failed to set up TLS")
 }
 
 fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: Begin) -> SocketAddr {
@@ -346,7 +347,7 @@ fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: Be
         ListenerSettings::default(),
         limiter.clone(),
     )
-    .expect("a free port");
+    .expect("failed to bind a port");
     let address = listener.local_addr();
     let clients = clients.clone();
     tokio::spawn(async move { clients.serve(listener, begin).await });

@@ -1,4 +1,4 @@
-//! A test client with stream management (XEP-0198). It counts stanzas, acknowledges on request and can resume.
+//! A test client with stream management (XEP-0198): stanza counting, explicit acks and resumption.
 
 use std::collections::VecDeque;
 
@@ -13,9 +13,9 @@ use crate::{
 
 /// A bound client whose stanzas are counted in both directions.
 pub struct SmClient {
-    /// Full JID.
+    /// The bound full JID.
     pub jid: Jid,
-    /// The connection.
+    /// The underlying connection.
     pub wire: Wire,
     id: Option<String>,
     sent: u32,
@@ -24,26 +24,26 @@ pub struct SmClient {
     pings: u32,
 }
 
-/// The state that a client keeps of a stream whose connection is lost.
+/// The state that a client needs to resume its stream after losing the connection.
 #[derive(Clone)]
 pub struct Lost {
-    /// Stream id for resumption.
+    /// The resumption ID.
     pub id: String,
     /// Number of stanzas received.
     pub received: u32,
     /// Number of stanzas sent.
     pub sent: u32,
-    /// Full JID.
+    /// The session's full JID.
     pub jid: Jid,
 }
 
 impl SmClient {
-    /// Enables stream management. Waits first until nothing is on its way to the client.
+    /// Drains any in-flight stanzas, then enables stream management with resumption.
     pub async fn enable(client: Client) -> Self {
         Self::enable_as(client, "<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await
     }
 
-    /// Enables stream management with the given XML.
+    /// Enables stream management with a custom `<enable/>` element.
     pub async fn enable_as(mut client: Client, enable: &str) -> Self {
         client.all().await;
         client.send(enable).await;
@@ -52,7 +52,7 @@ impl SmClient {
         Self::new(client.jid, client.wire, id)
     }
 
-    /// A stream on which stream management was just enabled.
+    /// Wraps a stream on which stream management has just been enabled.
     pub fn new(jid: Jid, wire: Wire, id: Option<String>) -> Self {
         Self {
             jid,
@@ -65,17 +65,17 @@ impl SmClient {
         }
     }
 
-    /// Creates an account and logs in with an available client.
+    /// Creates an account and returns an available client with stream management enabled.
     pub async fn user(server: &Server, name: &str) -> Self {
         Self::enable(server.user(name).await).await
     }
 
-    /// Stream id for resumption.
+    /// Returns the resumption ID, or `None` if the stream is not resumable.
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()
     }
 
-    /// Number of stanzas received.
+    /// Returns the number of stanzas received.
     pub fn received(&self) -> u32 {
         self.received
     }
@@ -86,14 +86,14 @@ impl SmClient {
         self.wire.send(stanza).await;
     }
 
-    /// Sends chat messages with these numbers as bodies.
+    /// Sends one chat message per number, with the number as its body.
     pub async fn say(&mut self, to: &Jid, bodies: impl IntoIterator<Item = u32>) {
         for body in bodies {
             self.send(&chat(to, body)).await;
         }
     }
 
-    /// The next stanza.
+    /// Receives the next stanza.
     pub async fn stanza(&mut self) -> Element {
         loop {
             if let Some(stanza) = self.waiting.pop_front() {
@@ -108,7 +108,7 @@ impl SmClient {
         self.waiting.drain(..).collect()
     }
 
-    /// The bodies of the next `count` messages.
+    /// Receives `count` messages and returns their numeric bodies, skipping other stanzas.
     pub async fn bodies(&mut self, count: usize) -> Vec<u32> {
         let mut bodies = Vec::new();
         while bodies.len() < count {
@@ -117,7 +117,7 @@ impl SmClient {
         bodies
     }
 
-    /// Reads one element. Returns it if it is an `<a/>`; stanzas are queued.
+    /// Reads one element and returns it if it is an ack. Stanzas are counted and queued.
     async fn read(&mut self) -> Option<Element> {
         let element = self.wire.element().await;
         if is_stanza(&element) {
@@ -129,13 +129,13 @@ impl SmClient {
         (element.name == "a").then_some(element)
     }
 
-    /// Requests an acknowledgement and returns its count. Stanzas that arrive meanwhile are queued.
+    /// Requests an ack and returns its `h` value. Stanzas that arrive in the meantime are queued.
     pub async fn ask_ack(&mut self) -> u32 {
         self.wire.send("<r xmlns='urn:xmpp:sm:3'/>").await;
         self.ack().await
     }
 
-    /// The next acknowledgement.
+    /// Waits for the next ack and returns its `h` value.
     pub async fn ack(&mut self) -> u32 {
         loop {
             if let Some(ack) = self.read().await {
@@ -163,7 +163,7 @@ impl SmClient {
         self.wire.send(format!("<a xmlns='urn:xmpp:sm:3' h='{h}'/>")).await;
     }
 
-    /// Returns everything received so far. It sends a ping first, whose answer comes last.
+    /// Returns all unread stanzas, using a ping as a barrier to include those still in flight.
     pub async fn all(&mut self) -> Vec<Element> {
         settle_cluster().await;
         self.pings += 1;
@@ -201,7 +201,7 @@ impl SmClient {
     /// Drops the connection without closing the stream.
     pub fn cut(self) -> Lost {
         Lost {
-            id: self.id.expect("the stream can be resumed"),
+            id: self.id.expect("stream is not resumable"),
             received: self.received,
             sent: self.sent,
             jid: self.jid,
@@ -215,7 +215,7 @@ impl Lost {
         let (reply, wire) = self.ask(server, &self.jid).await;
         assert!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
         assert_eq!(reply.get("previd"), Some(self.id.as_str()));
-        assert_eq!(count(&reply), self.sent, "the server has received every stanza");
+        assert_eq!(count(&reply), self.sent, "server should have received every stanza");
         self.on(wire)
     }
 
@@ -224,7 +224,7 @@ impl Lost {
         let who = who.to_bare();
         let address = server.address_for(&who, self.jid.resource().unwrap_or_default()).await;
         let login = Connect::DirectTls(address).log_in(&who, PASSWORD);
-        let mut wire = login.await.expect("the password is right").wire;
+        let mut wire = login.await.expect("login failed").wire;
         let reply = self.ask_on(&mut wire).await;
         (reply, wire)
     }
@@ -237,7 +237,7 @@ impl Lost {
         wire.element().await
     }
 
-    /// Continues on the connection that resumed the stream.
+    /// Rebuilds the client on the connection that resumed the stream.
     pub fn on(self, wire: Wire) -> SmClient {
         SmClient {
             sent: self.sent,
@@ -247,7 +247,7 @@ impl Lost {
     }
 }
 
-/// Makes two clients contacts of each other. Both request their roster first, because only such clients get roster
+/// Makes two clients mutual contacts. Both request their roster first, because only interested resources receive roster
 /// pushes (RFC 6121 §2.2).
 pub async fn make_contacts(server: &Server, one: &mut Client, other: &mut Client) {
     for client in [&mut *one, &mut *other] {
@@ -257,22 +257,22 @@ pub async fn make_contacts(server: &Server, one: &mut Client, other: &mut Client
     server.make_contacts(one, other).await;
 }
 
-/// A chat message whose body is a number.
+/// Builds a chat message with a numeric body.
 pub fn chat(to: &Jid, body: u32) -> String {
     format!("<message to='{to}' type='chat'><body>{body}</body></message>")
 }
 
-/// The number in a message's body.
+/// Parses a message body as a number.
 pub fn body(stanza: &Element) -> Option<u32> {
     stanza.find("body", ns::CLIENT)?.own_text().parse().ok()
 }
 
-/// The numbers in the bodies of messages.
+/// Collects the numeric message bodies, skipping stanzas without one.
 pub fn bodies<'a>(stanzas: impl IntoIterator<Item = &'a Element>) -> Vec<u32> {
     stanzas.into_iter().filter_map(body).collect()
 }
 
-/// The condition of `<failed/>`, `<error/>` or `<failure/>`.
+/// Returns the condition name in a `<failed/>`, `<error/>` or `<failure/>` element.
 pub fn condition(failed: &Element) -> &str {
     failed.elements().next().map_or("", |condition| condition.name.as_str())
 }
@@ -283,5 +283,5 @@ fn is_stanza(element: &Element) -> bool {
 
 fn count(element: &Element) -> u32 {
     let h = element.get("h").and_then(|h| h.parse().ok());
-    h.unwrap_or_else(|| panic!("{} has no h", element.to_xml()))
+    h.unwrap_or_else(|| panic!("missing or invalid `h` attribute in {}", element.to_xml()))
 }

@@ -9,13 +9,14 @@ use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
 };
 
-/// Starts a mail server. Returns its port, and the mails that it takes, each with the commands before it.
+/// Starts a mail server. Returns its port and a channel of accepted emails, each prefixed with the preceding SMTP
+/// commands.
 ///
 /// # Panics
 /// If no port is free.
 pub async fn mail_server() -> (u16, UnboundedReceiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let port = listener.local_addr().expect("a bound socket").port();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+    let port = listener.local_addr().expect("listener should be bound").port();
     let (mails, received) = unbounded_channel();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
@@ -26,7 +27,7 @@ pub async fn mail_server() -> (u16, UnboundedReceiver<String>) {
     (port, received)
 }
 
-/// Speaks SMTP with one client. Refuses mails to `nobody`.
+/// Serves one SMTP connection, rejecting mail addressed to `nobody`.
 async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Result<()> {
     let (reader, mut writer) = socket.split();
     let (mut lines, mut mail, mut is_text) = (BufReader::new(reader).lines(), String::new(), false);
@@ -59,9 +60,9 @@ async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Re
 /// Decodes the body of an email.
 ///
 /// # Panics
-/// If it is not Base64-encoded UTF-8.
+/// If the body is missing or is not Base64-encoded UTF-8.
 #[must_use]
 pub fn text(mail: &str) -> String {
-    let (_, encoded) = mail.split_once("\n\n").expect("a body");
-    String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).expect("Base64")).expect("UTF-8")
+    let (_, encoded) = mail.split_once("\n\n").expect("email has no body");
+    String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).expect("invalid Base64")).expect("invalid UTF-8")
 }

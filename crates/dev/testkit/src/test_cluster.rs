@@ -1,6 +1,7 @@
-//! Several [`Harness`]es over one database, joined to a cluster by a `FakeNetwork`. Tests can cut connections and
-//! kill nodes. Frames stay in ordered queues until [`ClusterHarness::settle`] delivers them, so that a test controls
-//! the order of events.
+//! A cluster of [`Harness`]es that share a database and communicate over a `FakeNetwork`.
+//!
+//! Tests can cut links and kill nodes. Frames stay in per-link FIFO queues until [`ClusterHarness::settle`] delivers
+//! them, which gives the test control over the order of events.
 
 pub mod across_nodes;
 mod fake_network;
@@ -19,19 +20,19 @@ use crate::{
     test_router::Harness,
 };
 
-/// Cluster nodes, numbered from 1.
+/// An in-process cluster whose nodes are numbered from 1.
 pub struct ClusterHarness {
     harnesses: Vec<Harness>,
     network: Arc<FakeNetwork>,
-    /// Nodes that run the chat rooms.
+    /// Tracks which node owns each room.
     pub(crate) rooms: RoomTable,
-    /// One for each node, in their order.
+    /// One feature per node, indexed like `harnesses`.
     pub(crate) room_features: Vec<Arc<RoomFeature>>,
     dir: TempDir,
 }
 
 impl ClusterHarness {
-    /// Opens `count` nodes that form one cluster.
+    /// Starts a cluster of `count` nodes.
     pub async fn open(count: u64) -> Self {
         let cluster = Self::standalone(count).await;
         for node in 1..=count {
@@ -40,12 +41,12 @@ impl ClusterHarness {
         cluster
     }
 
-    /// Opens `count` nodes over one database, each standalone.
+    /// Starts `count` standalone nodes that share a database.
     ///
     /// # Panics
-    /// If there is no temporary directory.
+    /// If a temporary directory cannot be created.
     pub async fn standalone(count: u64) -> Self {
-        let dir = tempfile::tempdir().expect("there is a place for temporary files");
+        let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         let network = Arc::new(FakeNetwork::default());
         let (mut harnesses, mut room_features) = (Vec::new(), Vec::new());
         for node in 1..=count {
@@ -62,28 +63,28 @@ impl ClusterHarness {
         }
     }
 
-    /// The harness of a node.
+    /// Returns a node's harness.
     ///
     /// # Panics
     /// If there is no node with this number.
     #[must_use]
     pub fn harness(&self, node: u64) -> &Harness {
-        let index = usize::try_from(node - 1).expect("there are few nodes");
+        let index = usize::try_from(node - 1).expect("node number should fit in usize");
         &self.harnesses[index]
     }
 
-    /// All harnesses, in the order of their nodes.
+    /// Returns all harnesses in node order.
     #[must_use]
     pub fn harnesses(&self) -> &[Harness] {
         &self.harnesses
     }
 
-    /// Joins a node to the cluster.
+    /// Adds a node to the cluster.
     pub async fn join(&self, node: u64) {
         self.join_router(node, &self.harness(node).router).await;
     }
 
-    /// Joins a router that is not one of the harnesses.
+    /// Adds a router to the cluster as `node`. The router need not belong to one of the harnesses.
     pub async fn join_router(&self, node: u64, router: &Arc<Router>) {
         self.rooms.add_node(node);
         let (sender, until_active) = watch::channel(true);
@@ -107,8 +108,7 @@ impl ClusterHarness {
         router.join(Arc::new(endpoint), unsent).await;
     }
 
-    /// A node leaves the cluster and goes on standalone. Frames that it sent and others did not receive come back to
-    /// it.
+    /// Makes a node leave the cluster and continue standalone. Its undelivered frames are handed back to it.
     pub async fn leave(&self, node: u64) {
         let unsent: Vec<_> = {
             let mut state = self.network.state.lock();
@@ -124,7 +124,7 @@ impl ClusterHarness {
         self.remove_node(node).await;
     }
 
-    /// The others declare a node dead. It learns of that only when it joins again.
+    /// Makes a node's peers declare it dead. The node does not find out until it rejoins.
     pub async fn expel(&self, node: u64) {
         {
             let mut state = self.network.state.lock();
@@ -135,7 +135,7 @@ impl ClusterHarness {
         self.remove_node(node).await;
     }
 
-    /// Kills a node. Everything that it had not sent is lost. It notifies neither its clients nor the other nodes.
+    /// Kills a node without letting it notify its clients or peers. Its unsent frames are lost.
     pub async fn kill(&self, node: u64) {
         self.fence(node, true);
         self.remove_node(node).await;
@@ -164,50 +164,50 @@ impl ClusterHarness {
         }
     }
 
-    /// Fences a node, so that it must not act, or releases it.
+    /// Fences or unfences a node. A fenced node must not act.
     ///
     /// # Panics
-    /// If it never joined.
+    /// If the node never joined the cluster.
     pub fn fence(&self, node: u64, is_fenced: bool) {
         let state = self.network.state.lock();
         state
             .until_active
             .get(&node)
-            .expect("it has joined")
+            .expect("node never joined the cluster")
             .send_replace(!is_fenced);
     }
 
-    /// Leaves the publication of a node's next `times` sessions undecided.
+    /// Leaves a node's next `times` session publications undecided.
     pub fn leave_undecided(&self, node: u64, times: u32) {
         self.network.state.lock().undecided.insert(node, times);
     }
 
-    /// Lets a node miss the deadline for the next `requests` requests.
+    /// Makes the given number of upcoming requests to `node` time out.
     pub fn leave_unanswered(&self, node: u64, requests: u32) {
         self.network.state.lock().unanswered.insert(node, requests);
     }
 
-    /// Cuts the connection in one direction until [`Self::heal`]. Frames are kept; requests time out.
+    /// Cuts a link in one direction until [`Self::heal`]. Frames stay queued and requests time out.
     pub fn cut(&self, from: u64, to: u64) {
         self.network.state.lock().cuts.insert((from, to));
     }
 
-    /// Drops the frames kept by a cut.
+    /// Discards the frames queued on a cut link.
     pub fn drop_frames(&self, from: u64, to: u64) {
         self.network.state.lock().frames.remove(&(from, to));
     }
 
-    /// Restores a connection. Kept frames are delivered.
+    /// Restores a link, allowing its queued frames to be delivered.
     pub fn heal(&self, from: u64, to: u64) {
         self.network.state.lock().cuts.remove(&(from, to));
     }
 
-    /// While true, the cluster does not decide whether a session has moved.
+    /// Pauses or resumes the cluster's decisions on session handovers.
     pub fn delay_decisions(&self, decisions_delayed: bool) {
         self.network.state.lock().decisions_delayed = decisions_delayed;
     }
 
-    /// While true, the entries of sessions that have ended stay.
+    /// Pauses or resumes the removal of ended sessions from the session table.
     pub fn delay_withdrawals(&self, withdrawals_delayed: bool) {
         self.network.state.lock().withdrawals_delayed = withdrawals_delayed;
     }
@@ -218,31 +218,32 @@ impl ClusterHarness {
     /// If the database cannot be locked.
     pub async fn without_commits(&self, work: impl Future<Output = ()>) {
         let url = database_url(self.dir.path());
-        let mut holder = SqliteConnection::connect(&url).await.expect("the database exists");
-        holder.execute("BEGIN IMMEDIATE").await.expect("the write lock is free");
+        let mut holder = SqliteConnection::connect(&url).await.expect("failed to open the database");
+        holder.execute("BEGIN IMMEDIATE").await.expect("failed to take the write lock");
         work.await;
-        holder.execute("ROLLBACK").await.expect("the transaction is open");
+        holder.execute("ROLLBACK").await.expect("failed to roll back");
     }
 
-    /// Limits the frames that wait for each link. As in a real cluster, senders are told to pause from half of it on.
+    /// Limits the number of queued frames per link. As in a real cluster, backpressure starts once the window is half
+    /// full.
     pub fn set_window(&self, frames: Option<u32>) {
         self.network.state.lock().window = frames;
     }
 
-    /// Number of frames sent so far.
+    /// Returns the total number of frames sent so far.
     #[must_use]
     pub fn frames(&self) -> u64 {
         self.network.state.lock().sent
     }
 
-    /// Delivers the frames that were sent already. Does not wait for the work that they cause.
+    /// Delivers the queued frames without waiting for the work they trigger.
     pub(crate) async fn deliver_frames(&self) {
         while let Some((from, to, router, frame)) = self.network.next() {
             self.network.while_member(to, router.on_message(from, frame)).await;
         }
     }
 
-    /// Delivers all frames, and the frames caused by them, until no node has work left and all messages are stored.
+    /// Delivers frames, including any they trigger, until all nodes are idle and all messages are stored.
     pub async fn settle(&self) {
         loop {
             self.deliver_frames().await;
@@ -250,9 +251,9 @@ impl ClusterHarness {
             for (node, router) in &routers {
                 let done = async {
                     router.settled().await;
-                    // An error means that the database is unavailable. Readers wait for it themselves.
+                    // Fails only if the database is unavailable, in which case readers do their own waiting.
                     let _ = router.storage().log().flush().await;
-                    // Waits for another thread, so that tasks have a turn which nobody waits for.
+                    // The round trip to another thread gives untracked tasks a chance to run.
                     let _ = router.storage().check().await;
                 };
                 self.network.while_member(*node, done).await;
@@ -270,9 +271,9 @@ impl ClusterHarness {
 async fn harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
     crate::databases::copy_sqlite_template(&dir.join("hearth.db"))
         .await
-        .expect("the template is copied");
+        .expect("failed to copy the database template");
     let url = database_url(dir);
-    let node = u16::try_from(node).expect("there are few nodes");
+    let node = u16::try_from(node).expect("node number should fit in u16");
     Harness::at(&url, node, Arc::clone(feature) as _).await
 }
 

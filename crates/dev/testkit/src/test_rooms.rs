@@ -1,4 +1,4 @@
-//! Chat rooms on the routers of [`Harness`] and [`ClusterHarness`].
+//! MUC support for [`Harness`] and [`ClusterHarness`].
 
 use std::{
     collections::{HashMap, HashSet},
@@ -16,32 +16,32 @@ use crate::{
     test_router::{Client, Harness},
 };
 
-/// Interval at which a claim looks whether it is still valid.
+/// Polling interval for changes to room claims.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A single server with chat rooms at `conference.localhost` and `conference.example.net`.
+/// A standalone node with MUC services at `conference.localhost` and `conference.example.net`.
 pub struct RoomHarness {
-    /// The router, with its accounts.
+    /// The underlying router harness.
     pub harness: Harness,
-    /// The rooms.
+    /// The MUC service under test.
     pub rooms: Rooms,
-    /// Settings of the rooms; may be changed at any time.
+    /// Live MUC settings, which tests may change at any time.
     pub settings: LiveSettings,
     table: RoomTable,
 }
 
 impl RoomHarness {
-    /// Opens a server with the default settings.
+    /// Starts a server with default settings.
     pub async fn open() -> Self {
         Self::with(Settings::default()).await
     }
 
-    /// Opens a server with other settings of the rooms.
+    /// Starts a server with custom MUC settings.
     pub async fn with(settings: Settings) -> Self {
         Self::archived_by(settings, None).await
     }
 
-    /// Opens a server with other settings of the rooms, and another archive.
+    /// Starts a server with custom MUC settings and, optionally, a custom room archive.
     pub async fn archived_by(settings: Settings, archive: Option<Arc<dyn RoomArchive>>) -> Self {
         let feature = Arc::new(RoomFeature::default());
         let harness = Harness::adding(Arc::clone(&feature) as _).await;
@@ -57,7 +57,7 @@ impl RoomHarness {
         }
     }
 
-    /// Adds rooms to an existing router. They are not notified of account or group changes.
+    /// Adds a MUC service to an existing router. Its rooms are not notified of account or group changes.
     pub async fn on(harness: Harness) -> Self {
         let settings = Settings::default().live();
         let table = RoomTable::default();
@@ -70,20 +70,19 @@ impl RoomHarness {
         }
     }
 
-    /// Waits until an empty room is no longer in memory. That needs a short [`Settings::unload_after_secs`].
+    /// Waits until an empty room has been unloaded from memory. Requires a short [`Settings::unload_after_secs`].
     pub async fn wait_until_unloaded(&self, room: &str) {
         while self.table.0.lock().claims.contains_key(room) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Binds an available client. Whenever it does something, the rooms have handled that.
+    /// Binds an available client whose actions return only after the rooms have processed them.
     pub async fn online(&self, full: &str) -> Client {
         self.harness.online(full).await.waiting_for_tasks()
     }
 
-    /// Binds an available client that enters a room, and discards what it receives. `occupant` is the address of the
-    /// room with a nickname.
+    /// Binds an available client, joins a room as `occupant` (`room@service/nick`) and discards the responses.
     pub async fn occupant(&self, full: &str, occupant: &str) -> Client {
         let mut client = self.online(full).await;
         client.sends(&join(occupant)).await;
@@ -91,7 +90,7 @@ impl RoomHarness {
         client
     }
 
-    /// Same as [`RoomHarness::occupant`], for the first one in a new room, who accepts the default configuration.
+    /// Like [`RoomHarness::occupant`], but creates the room and accepts its default configuration.
     pub async fn owner(&self, full: &str, occupant: &str) -> Client {
         let mut client = self.occupant(full, occupant).await;
         client.sends(&accept_defaults(occupant)).await;
@@ -100,14 +99,14 @@ impl RoomHarness {
     }
 }
 
-/// Presence with which a client enters a room.
+/// Builds the presence that joins a room as `occupant`.
 #[must_use]
 pub fn join(occupant: &str) -> String {
     format!("<presence to='{occupant}'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
 }
 
-/// Request with which the creator of a room accepts the default configuration (XEP-0045 §10.1.2). `room` may have a
-/// nickname.
+/// Builds the owner request that accepts a new room's default configuration (XEP-0045 §10.1.2). Any nickname in `room`
+/// is ignored.
 #[must_use]
 pub fn accept_defaults(room: &str) -> String {
     let room = room.split('/').next().unwrap_or_default();
@@ -117,7 +116,7 @@ pub fn accept_defaults(room: &str) -> String {
     )
 }
 
-/// Registration with a room that asks for its messages while absent, or not.
+/// Builds a room registration that opts in to or out of receiving the room's messages while absent.
 #[must_use]
 pub fn ask_for_messages(room: &str, nick: &str, is_wanted: bool) -> String {
     format!(
@@ -129,7 +128,7 @@ pub fn ask_for_messages(room: &str, nick: &str, is_wanted: bool) -> String {
 }
 
 impl ClusterHarness {
-    /// Starts chat rooms on all nodes, in their order.
+    /// Starts a MUC service on every node and returns the services in node order.
     pub async fn serve_rooms(&self, settings: Settings) -> Vec<Rooms> {
         let settings = settings.live();
         let mut all = Vec::new();
@@ -142,7 +141,7 @@ impl ClusterHarness {
     }
 }
 
-/// What the rooms of all nodes share when a story runs across nodes.
+/// MUC state shared by all nodes when a story runs across nodes.
 pub(crate) struct RoomSetup {
     settings: LiveSettings,
     table: RoomTable,
@@ -176,20 +175,21 @@ async fn serve(
         router: Arc::downgrade(router),
     };
     let rooms = Rooms::new(router.storage(), Arc::clone(settings), Arc::new(node)).await;
-    let rooms = rooms.expect("the database answers");
+    let rooms = rooms.expect("failed to start the MUC service");
     rooms.set_archive(archive.unwrap_or_else(|| Arc::new(RoomArchives::new(&harness.settings))));
     router.services().connect(Arc::new(rooms.clone()));
     rooms.serve(router);
     rooms
 }
 
-/// Passes events of accounts to the rooms, which need the router and so come after its features.
+/// Forwards account events to the MUC service. The service is attached later, because it needs the router and so cannot
+/// exist when features are registered.
 #[derive(Default)]
 pub(crate) struct RoomFeature(OnceLock<RoomAccounts>);
 
 impl RoomFeature {
     fn attach(&self, rooms: &Rooms) {
-        // Nobody else sets it.
+        // This is the only place that sets the cell.
         let _ = self.0.set(RoomAccounts::new(rooms));
     }
 }
@@ -232,13 +232,13 @@ impl Feature for RoomFeature {
     }
 }
 
-/// Nodes that run rooms, the same for all nodes of a test.
+/// The room ownership table shared by all nodes in a test.
 #[derive(Clone, Default)]
 pub(crate) struct RoomTable(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
-    /// Node and number of the claim, by room.
+    /// Maps each room to its owner node and claim number.
     claims: HashMap<String, (u64, u64)>,
     last_claim: u64,
     /// Nodes that were declared dead.
@@ -257,7 +257,7 @@ impl RoomTable {
     }
 }
 
-/// Ownership, as one node sees it.
+/// One node's view of room ownership.
 struct NodeOfTest {
     table: RoomTable,
     router: Weak<Router>,

@@ -1,5 +1,5 @@
-//! Complete servers that form a cluster, with real clients and one database. The fake network of a [`ClusterHarness`]
-//! joins them and delivers frames by itself.
+//! A cluster of complete in-process nodes that share a database and accept real client connections. The nodes
+//! communicate over a [`ClusterHarness`]'s fake network, and a background task delivers the frames.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,10 +11,10 @@ use crate::{
     test_cluster::ClusterHarness,
 };
 
-/// Interval for checking for frames to deliver.
+/// Polling interval for queued frames.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Servers that are nodes of one cluster, numbered from 1.
+/// A cluster of `Server` nodes, numbered from 1.
 pub struct ServerCluster {
     servers: Vec<Server>,
     cluster: Arc<ClusterHarness>,
@@ -22,20 +22,20 @@ pub struct ServerCluster {
 }
 
 impl ServerCluster {
-    /// Starts `count` servers with default settings.
+    /// Starts `count` nodes with default settings.
     ///
     /// # Panics
-    /// If one does not start.
+    /// If a node fails to start.
     pub async fn open(count: u16) -> Self {
         Self::with(count, Setup::default).await
     }
 
-    /// Starts `count` servers with other settings.
+    /// Starts `count` nodes with custom settings.
     ///
     /// # Panics
-    /// If one does not start.
+    /// If a node fails to start.
     pub async fn with(count: u16, setup: impl Fn() -> Setup) -> Self {
-        let database = databases::migrated(chosen()).await.expect("a fresh database");
+        let database = databases::migrated(chosen()).await.expect("failed to create the database");
         let (database, cluster) = (Arc::new(database), Arc::new(ClusterHarness::standalone(0).await));
         let mut servers = Vec::new();
         for node in 1..=count {
@@ -43,6 +43,7 @@ impl ServerCluster {
             cluster.join_router(u64::from(node), &server.router).await;
             servers.push(server);
         }
+
         let network = cluster.clone();
         let delivery_task = tokio::spawn(async move {
             loop {
@@ -58,16 +59,16 @@ impl ServerCluster {
         }
     }
 
-    /// The server of a node.
+    /// Returns a node by number.
     ///
     /// # Panics
-    /// If there is no server with this number.
+    /// If there is no such node.
     #[must_use]
     pub fn server(&self, node: usize) -> &Server {
         &self.servers[node - 1]
     }
 
-    /// The cluster harness, to cut connections and kill nodes.
+    /// Returns the cluster harness, which can cut links and kill nodes.
     #[must_use]
     pub fn cluster(&self) -> &ClusterHarness {
         &self.cluster

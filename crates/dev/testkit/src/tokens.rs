@@ -1,4 +1,4 @@
-//! The login of today's apps: XEP-0388 (SASL2) with XEP-0386 (Bind 2) and a token of XEP-0484 (FAST).
+//! Token login as used by modern clients: SASL2 (XEP-0388) with Bind 2 (XEP-0386) and FAST (XEP-0484).
 
 use std::net::SocketAddr;
 
@@ -24,7 +24,7 @@ pub async fn request(address: SocketAddr, name: &str, password: &str) -> Result<
     Ok(token.with_context(|| success.to_xml())?.to_owned())
 }
 
-/// Logs in with a token and binds a resource with carbons. Returns the full JID and the stream.
+/// Logs in with a token, binds a resource and enables carbons. Returns the full JID and the connection.
 ///
 /// # Errors
 /// If the login fails.
@@ -44,7 +44,7 @@ pub async fn log_in(address: SocketAddr, name: &str, token: &str) -> Result<(Jid
     .await?;
     let jid = success
         .find("authorization-identifier", ns::SASL2)
-        .context("no address")?;
+        .context("missing authorization identifier")?;
     Ok((jid.own_text().parse()?, wire))
 }
 

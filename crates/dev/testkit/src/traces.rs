@@ -1,4 +1,4 @@
-//! Traces of messages as short texts.
+//! Queries delivery traces and formats them compactly for assertions.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use router::{FoundStep, FoundTraces, Router, TraceQuery};
 
 use crate::test_router::jid;
 
-/// Everything that is recorded about two addresses since a time.
+/// Returns all traces recorded between two JIDs from `since` onward.
 pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timestamp) -> FoundTraces {
     let query = TraceQuery {
         parties: parties.map(jid),
@@ -19,11 +19,13 @@ pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timesta
         .trace_search()
         .find_traces(&query)
         .await
-        .expect("the database answers")
+        .expect("database query failed")
 }
 
-/// One line for each message between two addresses, such as `from-client(orchard) archived refused[not-allowed]`. It has
-/// the steps, each with its resource and with its detail up to a colon.
+/// Summarizes each message between two JIDs as one line, such as `from-client(orchard) archived refused[not-allowed]`.
+///
+/// Steps are formatted as `name(resource)[detail]`. The detail is truncated at the first colon, and empty parts are
+/// omitted.
 pub async fn ways(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
     let step = |step: &FoundStep| {
         let detail = step.detail.split(':').next().unwrap_or_default();

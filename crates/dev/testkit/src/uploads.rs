@@ -1,4 +1,4 @@
-//! Uploaded files for tests. Their contents are in a temporary directory.
+//! An upload store for tests, backed by a temporary directory.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use tempfile::TempDir;
 use transport::PublicUrl;
 use uploads::{Files, KeyReply, Parts, Settings, SigningKey};
 
-/// The files of a server whose addresses begin with `https://DOMAIN:7443`.
+/// An upload store whose URLs start with `https://DOMAIN:7443`.
 pub struct Uploads {
-    /// The files.
+    /// The store under test.
     pub files: Files,
-    /// Their settings.
+    /// Live upload settings, which tests may change at any time.
     pub settings: Arc<ArcSwap<Settings>>,
     _directory: TempDir,
 }
@@ -26,14 +26,14 @@ impl SigningKey for Key {
 }
 
 impl Uploads {
-    /// Files in this database, with the default settings.
+    /// Creates a store with default settings that keeps its metadata in `storage`.
     ///
     /// # Panics
-    /// If there is no place for temporary files.
+    /// If a temporary directory cannot be created.
     #[must_use]
     pub fn new(storage: &Storage) -> Self {
         let settings = Arc::new(ArcSwap::from_pointee(Settings::default()));
-        let directory = tempfile::tempdir().expect("there is a place for temporary files");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let files = Files::new(Parts {
             storage: storage.clone(),
             settings: Arc::clone(&settings),

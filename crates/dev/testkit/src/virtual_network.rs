@@ -1,4 +1,4 @@
-//! A virtual network of one host, made of Unix socket pairs. It opens no TCP port.
+//! A single-machine virtual network built from Unix socket pairs, so that no TCP ports are opened.
 
 use std::{
     collections::HashMap,
@@ -17,7 +17,7 @@ use tokio::{
 };
 use transport::{IoFuture, Socket, VirtualListener, VirtualNetwork, VirtualSocket};
 
-/// Connects by port number, and ignores IP addresses.
+/// A network that routes connections by port number and ignores IP addresses.
 #[derive(Default)]
 pub struct LocalNetwork {
     ports: Mutex<HashMap<u16, UnboundedSender<Socket>>>,
@@ -75,7 +75,8 @@ impl LocalListener {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>> {
         match self.backlog.lock().poll_recv(cx) {
             Poll::Ready(Some(socket)) => Poll::Ready(Ok((socket, client_address()))),
-            // Once the network is gone, nobody connects. An error would make accept loops spin.
+            // No connections can arrive once the network is dropped. Stay pending, because an error would make accept
+            // loops spin.
             Poll::Ready(None) | Poll::Pending => Poll::Pending,
         }
     }

@@ -1,4 +1,4 @@
-//! Bounded waits for state that has no notification.
+//! Polling with a timeout, for state that offers no change notification.
 
 use std::{panic::Location, time::Instant};
 
@@ -9,7 +9,7 @@ use crate::wire::DEADLINE;
 /// The condition must stay true once it is reached: a transient state can begin and end between two checks.
 ///
 /// # Panics
-/// After [`DEADLINE`], naming the caller.
+/// If the condition is not met within [`DEADLINE`]. The message includes the caller's location.
 #[track_caller]
 pub fn until(mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let caller = Location::caller();

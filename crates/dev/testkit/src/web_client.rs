@@ -1,5 +1,5 @@
-//! Test clients over HTTP: XMPP over WebSocket (RFC 7395), and BOSH (XEP-0206). Both look like any other connection to
-//! a test. Also plain HTTP requests.
+//! HTTP test clients: plain requests, XMPP over WebSocket (RFC 7395) and BOSH (XEP-0206). Both XMPP transports are
+//! exposed as an ordinary `Wire`.
 
 use std::{future::poll_fn, io, net::SocketAddr};
 
@@ -20,29 +20,29 @@ use tokio_tungstenite::{
 
 use crate::wire::Wire;
 
-/// Bytes between the client and the task that sends for it.
+/// Size of the buffer between a client and its relay task.
 const QUEUED_BYTES: usize = 64 << 10;
-/// Most requests of a BOSH client at the same time.
+/// Maximum number of concurrent requests per BOSH client.
 const BOSH_REQUESTS: usize = 2;
-/// Id of a BOSH client's first request.
+/// Request ID (`rid`) of a BOSH client's first request.
 const FIRST_RID: u64 = 1_573_741_820;
 
-/// Response to an HTTP request.
+/// A minimally parsed HTTP response.
 #[derive(Debug)]
 pub struct HttpResponse {
     /// Status code.
     pub status: u16,
-    /// Status line and headers, in lower case.
+    /// Status line and headers, converted to lowercase.
     pub head: String,
-    /// Body.
+    /// The body, exactly as received.
     pub body: String,
 }
 
-/// Sends an HTTP request on a connection of its own. `head` has the request line and further headers, without the last
-/// line break.
+/// Sends an HTTP request on a new connection. `head` contains the request line and any extra headers, without a
+/// trailing CRLF.
 ///
 /// # Errors
-/// If the connection fails, or the response is no HTTP.
+/// If the connection fails or the response is not valid HTTP.
 pub async fn http(address: SocketAddr, head: &str, body: &str) -> io::Result<HttpResponse> {
     let mut socket = TcpStream::connect(address).await?;
     let length = body.len();
@@ -50,7 +50,7 @@ pub async fn http(address: SocketAddr, head: &str, body: &str) -> io::Result<Htt
     socket.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     socket.read_to_string(&mut response).await?;
-    let invalid = || io::Error::other(format!("no HTTP response: {response:?}"));
+    let invalid = || io::Error::other(format!("invalid HTTP response: {response:?}"));
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(invalid)?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     Ok(HttpResponse {
@@ -60,18 +60,18 @@ pub async fn http(address: SocketAddr, head: &str, body: &str) -> io::Result<Htt
     })
 }
 
-/// Sends a request of a BOSH session.
+/// Posts `body` to the BOSH endpoint.
 ///
 /// # Errors
-/// Those of [`http`].
+/// See [`http`].
 pub async fn bosh_request(address: SocketAddr, body: &str) -> io::Result<HttpResponse> {
     http(address, &format!("POST /http-bind HTTP/1.1\r\nHost: {address}"), body).await
 }
 
-/// Opens a WebSocket for XMPP.
+/// Opens a WebSocket with the `xmpp` subprotocol.
 ///
 /// # Errors
-/// If the server refuses it.
+/// If the connection or the handshake fails.
 pub async fn open_websocket(
     address: SocketAddr,
     path: &str,
@@ -83,21 +83,21 @@ pub async fn open_websocket(
     Ok(client_async(request, socket).await?.0)
 }
 
-/// Connects by WebSocket. Dropping the result cuts the connection.
+/// Connects over WebSocket. Dropping the returned `Wire` closes the connection abruptly.
 ///
 /// # Panics
-/// If the server refuses the WebSocket.
+/// If the server rejects the handshake.
 pub async fn websocket(address: SocketAddr) -> Wire {
     let socket = open_websocket(address, "/ws")
         .await
-        .expect("the server accepts WebSockets");
+        .expect("WebSocket handshake failed");
     let (client, server) = memory_pair(QUEUED_BYTES);
     tokio::spawn(relay_websocket(socket, server));
     Wire::text_messages(client)
 }
 
-/// Connects by BOSH. Each request goes to the next one of these servers, as behind a load balancer. Dropping the result
-/// ends the requests.
+/// Connects over BOSH, distributing requests round-robin across `addresses` like a load balancer. Dropping the returned
+/// `Wire` cancels outstanding requests.
 #[must_use]
 pub fn bosh(addresses: &[SocketAddr]) -> Wire {
     let (client, server) = memory_pair(QUEUED_BYTES);
@@ -145,13 +145,13 @@ async fn relay_websocket(mut socket: WebSocketStream<TcpStream>, mut client: Mem
     }
 }
 
-/// Translates text messages of RFC 7395 to requests of BOSH, and the responses back.
+/// Translates between RFC 7395 messages and BOSH requests and responses.
 struct BoshSession {
     addresses: Vec<SocketAddr>,
     client: MemoryTransport,
     rid: u64,
     sid: Option<String>,
-    /// Whether the next features need a stream header before them, which BOSH does not have.
+    /// Whether a stream header must be synthesized before the next stream features, since BOSH sends none.
     is_header_due: bool,
     responses: FuturesOrdered<BoxFuture<'static, io::Result<HttpResponse>>>,
 }
@@ -193,14 +193,14 @@ impl BoshSession {
             "<body xmlns='{}' rid='{rid}' {sid} {attributes}>{payload}</body>",
             ns::BOSH
         );
-        let index = usize::try_from(rid).expect("64 bits") % self.addresses.len();
+        let index = usize::try_from(rid).expect("rid should fit in usize") % self.addresses.len();
         let address = self.addresses[index];
         self.rid += 1;
         self.responses
             .push_back(Box::pin(async move { bosh_request(address, &body).await }));
     }
 
-    /// Passes the contents of a response on. `None`: the session or the client has ended.
+    /// Forwards a response's payload to the client. Returns `None` if the session has ended or the client is gone.
     async fn answer(&mut self, body: &str) -> Option<()> {
         let body = tree::parse(body.as_bytes(), "").ok()?;
         self.sid = self.sid.take().or_else(|| body.get("sid").map(str::to_owned));
@@ -227,9 +227,9 @@ impl BoshSession {
     }
 }
 
-/// Attributes of the first request, for the host that `<open/>` names.
+/// Builds the session creation attributes for the host named in `<open/>`.
 fn first_attributes(open: &str) -> String {
-    let open = tree::parse(open.as_bytes(), "").expect("the client begins with a header");
+    let open = tree::parse(open.as_bytes(), "").expect("first message should be a stream header");
     let host = open.get("to").unwrap_or_default();
     format!("to='{host}' ver='1.11' wait='60' hold='1' xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'")
 }

@@ -1,4 +1,4 @@
-//! A test's connection to a server: sends raw bytes and receives parsed frames, all with a deadline.
+//! A low-level test connection that sends raw bytes and receives parsed frames, with a timeout on each operation.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -22,15 +22,15 @@ pub const DEADLINE: Duration = Duration::from_secs(20);
 /// Data or an event from the server.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WireEvent {
-    /// A stream header, with the stream's id.
+    /// A stream header, with the stream ID.
     Open(Option<String>),
     /// A stanza or other element.
     Element(Element),
-    /// The closing tag of the stream.
+    /// The stream's closing tag.
     Close,
-    /// The end of the connection.
+    /// The connection was closed.
     End,
-    /// An error that answers a request without an id, and so has no id itself.
+    /// An IQ error without an ID, sent in response to a request that lacked one.
     ErrorWithoutId,
 }
 
@@ -41,13 +41,13 @@ pub struct Wire {
     unread: Vec<u8>,
 }
 
-/// The socket, plain or encrypted, or a transport of text messages.
+/// The underlying transport.
 enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
     /// RFC 7395 framing.
     Messages(Box<dyn Connection>),
-    /// During the upgrade from plain to TLS, or after a failed one.
+    /// Placeholder during a TLS upgrade, or after a failed one.
     Gone,
 }
 
@@ -66,7 +66,7 @@ impl Wire {
         Ok(wire)
     }
 
-    /// Uses a transport of text messages.
+    /// Wraps a message-based transport that uses RFC 7395 framing.
     #[must_use]
     pub fn text_messages(transport: impl MessageTransport) -> Self {
         Self::over(Stream::Messages(Box::new(MessageConnection::new(transport, limits()))))
@@ -92,13 +92,13 @@ impl Wire {
         Ok(())
     }
 
-    /// True if the connection is encrypted.
+    /// Returns whether the connection uses TLS.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         matches!(self.stream, Stream::Tls(_))
     }
 
-    /// The channel binding data for SCRAM-…-PLUS (RFC 9266).
+    /// Returns the `tls-exporter` channel binding data for SCRAM-PLUS (RFC 9266), or `None` without TLS.
     #[must_use]
     pub fn tls_exporter(&self) -> Option<[u8; 32]> {
         match &self.stream {
@@ -113,7 +113,7 @@ impl Wire {
 
     /// Sends raw bytes. Write errors are ignored: data that the server sent before closing can still be read.
     ///
-    /// Over text messages, these must be one element.
+    /// On a message-based transport, `bytes` must contain exactly one element.
     pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
         if let Stream::Messages(connection) = &mut self.stream {
             connection.write_xml(&with_content_namespace(bytes.as_ref()));
@@ -127,7 +127,7 @@ impl Wire {
         let _ = within(writing).await;
     }
 
-    /// Closes the sending direction.
+    /// Shuts down the write half of the connection.
     pub async fn finish(&mut self) {
         let _ = within(self.stream.shutdown()).await;
     }
@@ -140,7 +140,7 @@ impl Wire {
     /// Receives the next frame or event.
     ///
     /// # Panics
-    /// If nothing comes in time, or invalid XML.
+    /// If the read times out or the server sends invalid XML.
     pub async fn next(&mut self) -> WireEvent {
         match within(self.read()).await {
             Ok(event_from) => event_from,
@@ -171,7 +171,7 @@ impl Wire {
                 Ok(None) => {}
                 Err(error) => panic!("invalid XML from the server: {error:?}"),
             }
-            // On the heap: otherwise it would enlarge the future of every story many times over.
+            // Heap-allocated, because an inline array would bloat every story's future.
             let mut buffer = vec![0; 16 * 1024];
             match self.stream.read(&mut buffer).await {
                 Ok(0) | Err(_) => return WireEvent::End,
@@ -198,7 +198,7 @@ impl Wire {
     /// Receives the next element.
     ///
     /// # Panics
-    /// If something else comes.
+    /// If the next event is not an element.
     pub async fn element(&mut self) -> Element {
         match self.next().await {
             WireEvent::Element(element) => element,
@@ -207,7 +207,7 @@ impl Wire {
     }
 }
 
-/// A client's stream header.
+/// Builds a c2s stream header addressed to `host`.
 #[must_use]
 pub fn header(host: &str) -> String {
     format!(
@@ -227,7 +227,7 @@ fn limits() -> Limits {
     }
 }
 
-/// Declares the content namespace of a stanza, which a message has to do itself.
+/// Adds `xmlns='jabber:client'` to a stanza, since RFC 7395 messages have no stream header to inherit it from.
 fn with_content_namespace(element: &[u8]) -> Vec<u8> {
     let is_stanza = |name: &&&[u8]| {
         element
@@ -244,7 +244,7 @@ fn event_from(frame: Frame) -> WireEvent {
     match frame {
         Frame::Open(header) => WireEvent::Open(header.id),
         Frame::Stanza(stanza) => {
-            let element = tree::parse(stanza.to_xml().as_bytes(), ns::CLIENT).expect("it was just serialised");
+            let element = tree::parse(stanza.to_xml().as_bytes(), ns::CLIENT).expect("serialized stanza should parse");
             WireEvent::Element(element)
         }
         Frame::Malformed(malformed)

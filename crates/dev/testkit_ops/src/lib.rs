@@ -1,4 +1,5 @@
-//! The services of `ops` for tests. They are not in `testkit`, so that other tests need not wait for `ops` to compile.
+//! Builds `ops::Services` for tests. This crate is separate from `testkit` so that other tests do not have to wait for
+//! `ops` to compile.
 
 use std::{collections::BTreeMap, future::ready, path::PathBuf, sync::Arc};
 
@@ -30,31 +31,31 @@ use router::Router;
 use storage::Storage;
 use transport::PublicUrl;
 
-/// What several services share. Other parts can be replaced in the result of [`Parts::services`].
+/// Dependencies shared by several services. Anything else can be overridden on the result of [`Parts::services`].
 #[derive(Clone)]
 pub struct Parts {
-    /// The database.
+    /// Database used by all services.
     pub storage: Storage,
-    /// Checks passwords.
+    /// Verifies passwords and applies admission checks.
     pub authenticator: Authenticator,
-    /// The router, if a server runs.
+    /// `None` simulates a command that runs without a server.
     pub router: Option<Arc<Router>>,
-    /// Live sessions.
+    /// Access to live sessions, or a fake.
     pub sessions: Arc<dyn SessionControl>,
-    /// The cluster.
+    /// Access to the cluster, or a fake.
     pub cluster: Arc<dyn ClusterLive>,
-    /// The properties that exist.
+    /// The properties to declare. Empty by default.
     pub definitions: Vec<Definition>,
-    /// Those that the configuration pins.
+    /// Properties pinned by the configuration.
     pub pins: Pins,
-    /// The place of the key for secrets.
+    /// Storage for the encryption key.
     pub key_store: Arc<dyn KeyStore>,
-    /// Settings of the console.
+    /// Admin console settings, which a test can swap at runtime.
     pub console: Arc<ArcSwap<ConsoleSettings>>,
 }
 
 impl Parts {
-    /// The parts of a command that runs without a server.
+    /// Returns the parts for a command that runs without a server.
     #[must_use]
     pub fn new(storage: &Storage, authenticator: &Authenticator) -> Self {
         Self {
@@ -70,7 +71,7 @@ impl Parts {
         }
     }
 
-    /// The parts of a server with this router.
+    /// Returns the parts for a running server backed by `router`.
     #[must_use]
     pub fn running(router: &Arc<Router>, authenticator: &Authenticator) -> Self {
         Self {
@@ -80,7 +81,7 @@ impl Parts {
         }
     }
 
-    /// The services of the node `node1`. It has no files.
+    /// Builds the services for a node named `node1` that has no certificates or other local files.
     #[must_use]
     pub fn services(self) -> Services {
         let Self {
@@ -106,8 +107,9 @@ impl Parts {
             pins,
             "node1".into(),
         );
+
         let public_url = Arc::new(PublicUrl::new(Some(443)));
-        let no_tls = Arc::new(|| Err("there is no TLS".to_owned()));
+        let no_tls = Arc::new(|| Err("TLS is not available in tests".to_owned()));
         let integrations = integrations::Integrations::new(
             storage.clone(),
             sealing.clone(),
@@ -118,6 +120,7 @@ impl Parts {
         let sources = auth_backends::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         let files = testkit::uploads::Uploads::new(&storage).files;
         let mailer = transport::mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
+
         Services {
             subsystems: Subsystems::default()
                 .with(Arc::new(import::server::RunningImport::default()))
@@ -177,16 +180,16 @@ impl Parts {
     }
 }
 
-/// Any text that has its translations.
+/// Placeholder label. Any string that has translations will do.
 const WORDS: StaticText = StaticText("Result");
 
-/// Allows every text.
+/// A check that accepts any string.
 pub const ANY_TEXT: Check = Check {
     allowed: WORDS,
     is_allowed: |_| true,
 };
 
-/// A property whose changes apply at once.
+/// Defines a property whose changes take effect immediately.
 #[must_use]
 pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition {
     Definition {
@@ -207,13 +210,13 @@ pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition 
     }
 }
 
-/// A property with a list of any texts.
+/// Defines a property that holds a list of arbitrary strings, empty by default.
 #[must_use]
 pub fn list_definition(name: &'static str) -> Definition {
     definition(name, Kind::List(ANY_TEXT), Value::List(Vec::new()))
 }
 
-/// The request that grants a role.
+/// Builds a request that grants `role` to `jid`.
 #[must_use]
 pub fn grant(jid: &str, role: &Role) -> GrantRole {
     let (role, host) = RoleName::of(role);
@@ -224,12 +227,12 @@ pub fn grant(jid: &str, role: &Role) -> GrantRole {
     }
 }
 
-/// Keeps a key in memory, and can ask another store for one.
+/// An in-memory key store that can fetch the key from a simulated peer.
 #[derive(Clone, Default)]
 pub struct MemoryKeyStore {
-    /// The key.
+    /// The stored key, shared between clones.
     pub key: Arc<Mutex<Option<SecretKey>>>,
-    /// The store that it asks for a key.
+    /// The peer's store, which `fetch` reads from.
     pub other_node: Option<Arc<MemoryKeyStore>>,
 }
 
@@ -253,7 +256,7 @@ impl KeyStore for MemoryKeyStore {
     }
 }
 
-/// A server without certificates and other files.
+/// Stub for a node with no certificates or other local files.
 struct NoFiles;
 
 impl ServerFiles for NoFiles {
@@ -278,7 +281,7 @@ impl LocalCertificates for NoFiles {
 
 impl LocalAcme for NoFiles {
     fn requirements<'a>(&'a self, _: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>> {
-        Box::pin(ready(Err(Text::untranslated("there is no authority"))))
+        Box::pin(ready(Err(Text::untranslated("no ACME CA is available in tests"))))
     }
 
     fn is_listening(&self) -> bool {

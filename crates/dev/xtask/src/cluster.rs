@@ -1,5 +1,4 @@
-//! `cargo xtask cluster`: builds the server and `local_cluster`, which runs several servers as a cluster, and executes
-//! the latter.
+//! `cargo xtask cluster`: builds the server and runs a development cluster using `local_cluster`.
 
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
@@ -14,18 +13,17 @@ use crate::install;
 use crate::metadata::Metadata;
 use crate::run;
 
-/// Options of the command.
+/// Arguments for `cargo xtask cluster`.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Options {
     nodes: u16,
-    /// Keeps the data of the last run.
+    /// Whether to reuse the data from the previous run.
     keeps_data: bool,
-    /// Uses the optimised build.
     is_release: bool,
 }
 
 impl Options {
-    /// Parses the command line; `None` if it is wrong.
+    /// Parses the arguments, returning `None` if they are invalid.
     pub(crate) fn parse(words: &[&str]) -> Option<Self> {
         let mut options = Self {
             nodes: 3,
@@ -45,12 +43,12 @@ impl Options {
     }
 }
 
-/// Runs the cluster until it is interrupted; false if the build failed.
+/// Runs the cluster until interrupted. Returns `false` if the build fails.
 pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
     let postgres = Prerequisite::Postgres;
     install::provide(postgres, &target)
-        .with_context(|| format!("the cluster needs {postgres} ({})", install::hint(postgres)))?;
+        .with_context(|| format!("the cluster requires {postgres} ({})", install::hint(postgres)))?;
     run::install_pages(&target);
     let mut build = if options.is_release {
         cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])
@@ -65,21 +63,21 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     if !options.keeps_data {
         remove(&data)?;
     }
-    std::fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
+    std::fs::create_dir_all(&data).with_context(|| format!("failed to create {}", data.display()))?;
     let mut cluster = Command::new(built.join("local_cluster"));
     cluster
         .arg(built.join("hearth"))
         .arg(&data)
         .arg(options.nodes.to_string())
         .env("PATH", install::search_path(&target)?);
-    // Replaces this process, so that Ctrl-C and other signals reach the cluster directly.
-    bail!("cannot start the cluster: {}", cluster.exec())
+    // Use exec so that Ctrl-C and other signals reach the cluster directly.
+    bail!("failed to start the cluster: {}", cluster.exec())
 }
 
 fn remove(data: &Path) -> Result<()> {
     match std::fs::remove_dir_all(data) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", data.display()))
+            Err(error).with_context(|| format!("failed to remove {}", data.display()))
         }
         _ => Ok(()),
     }

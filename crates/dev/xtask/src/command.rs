@@ -1,4 +1,4 @@
-//! Running other programs.
+//! Helpers for running external commands.
 
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader};
@@ -7,41 +7,41 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Variables for a build that nobody repeats or debugs. Panics still name their lines.
+/// Environment for one-off builds: no incremental compilation or debug info. Panics still report line numbers.
 pub(crate) const SINGLE_BUILD: [(&str, &str); 2] = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
 
-/// Root directory of the workspace.
+/// Returns the workspace root.
 pub(crate) fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(3).unwrap_or(here).to_path_buf()
 }
 
-/// The Cargo that started this program, running in the workspace's root directory.
+/// Builds a command that runs in the workspace root, using the same Cargo that launched xtask.
 pub(crate) fn cargo<I: AsRef<OsStr>>(arguments: impl IntoIterator<Item = I>) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(arguments).current_dir(root());
     cargo
 }
 
-/// Runs a command with its output on the terminal; true if it succeeds.
+/// Runs a command with inherited stdio and returns whether it succeeded.
 pub(crate) fn succeeds(command: &mut Command) -> Result<bool> {
     let status = command
         .status()
-        .with_context(|| format!("cannot start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", name(command)))?;
     Ok(status.success())
 }
 
-/// Runs a command and returns its output. If it fails, the error contains the output.
+/// Runs a command and returns its stdout. On failure, the error includes both stdout and stderr.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("cannot start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", name(command)))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);
         bail!(
-            "{} ended with {}\n{}{}",
+            "{} failed with {}\n{}{}",
             name(command),
             output.status,
             printed,
@@ -51,12 +51,12 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
     Ok(printed)
 }
 
-/// Runs a command, prints its output and returns it; true if it succeeds.
+/// Runs a command, both echoing and capturing its stdout. Returns whether it succeeded, and the output.
 pub(crate) fn succeeds_and_prints(command: &mut Command) -> Result<(bool, String)> {
     let mut child = command
         .stdout(Stdio::piped())
         .spawn()
-        .with_context(|| format!("cannot start {}", name(command)))?;
+        .with_context(|| format!("failed to start {}", name(command)))?;
     let mut printed = String::new();
     for line in child
         .stdout
@@ -72,7 +72,7 @@ pub(crate) fn succeeds_and_prints(command: &mut Command) -> Result<(bool, String
     Ok((child.wait()?.success(), printed))
 }
 
-/// Finds a program in `PATH`.
+/// Searches `PATH` for an executable.
 pub(crate) fn on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)

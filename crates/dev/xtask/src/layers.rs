@@ -1,5 +1,7 @@
-//! The workspace layout: a crate may depend only on lower folders of `crates/`, and on lower layers of its own folder.
-//! Some dependencies are further restricted.
+//! Enforces the workspace layering.
+//!
+//! A crate may depend only on crates in lower directories of `crates/` or in lower layers of its own directory. The
+//! tables below restrict some dependencies further.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +11,8 @@ use anyhow::Result;
 use crate::command;
 use crate::metadata::{Crate, Metadata};
 
-/// The entries of `crates/`, each with its layers of crates. Both are listed highest first. Add a new crate here.
+/// The subdirectories of `crates/` and their layers, both ordered from highest to lowest. New crates must be added
+/// here.
 const FOLDERS: [(&str, &[&[&str]]); 9] = [
     ("dev", &[&["bench", "fuzz", "sim", "testkit", "testkit_ops", "xtask"]]),
     ("server", &[&["hearth"], &["assembly"]]),
@@ -42,18 +45,18 @@ const FOLDERS: [(&str, &[&[&str]]); 9] = [
     ("support", &[&["transport"], &["base"], &["i18n"], &["macros"]]),
 ];
 
-/// Position of a crate.
+/// A crate's place in the layering.
 #[derive(Clone, Copy, PartialEq)]
 enum Position {
-    /// Part of the server: the indices of its folder and its layer in [`FOLDERS`].
+    /// A server crate, with its directory and layer indices in [`FOLDERS`].
     Layer(usize, usize),
-    /// Tests and tools. They may use every crate; the server's crates may use them only in tests.
+    /// A test or tooling crate. It may depend on any library crate, but server crates may use it only in tests.
     Tool,
 }
 
 use Position::{Layer, Tool};
 
-/// Dependencies that only these crates of the server may have.
+/// Restricted dependencies, each with the server crates that may use it.
 const RESERVED: &[(&str, &[&str])] = &[
     ("cli", &["hearth"]),
     ("getrandom", &["base"]),
@@ -83,7 +86,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Direct dependencies that a crate must not have, although its layer would allow them.
+/// Direct dependencies that a crate must not have, even though the layering would allow them.
 const FORBIDDEN: &[(&str, &[&str])] = &[
     ("cluster", &["protocol"]),
     ("router", &["rustls", "tokio-rustls"]),
@@ -91,15 +94,15 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("im", &["socket2", "rustls", "tokio-rustls"]),
 ];
 
-/// Dependencies that a crate must not have, not even indirectly.
+/// Dependencies that a crate must not have, even transitively.
 const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[
     ("protocol", &["tokio", "mio", "socket2", "rustls"]),
-    // The tests of most crates wait for these to compile.
+    // These are on the critical path for building most crates' tests.
     ("assembly", &["ops"]),
     ("testkit", &["ops"]),
 ];
 
-/// Crates that may use no other crate of the workspace than these.
+/// Crates whose workspace dependencies are limited to an allowlist.
 const ONLY: &[(&str, &[&str])] = &[
     (
         "console",
@@ -108,7 +111,7 @@ const ONLY: &[(&str, &[&str])] = &[
     ("api", &["ops", "import", "logins", "backup", "certificates"]),
 ];
 
-/// Layout violations and forbidden dependencies in the workspace, one sentence each.
+/// Returns one message per layout violation or forbidden dependency.
 pub(crate) fn violations(metadata: &Metadata) -> Result<Vec<String>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(command::root().join("crates"))? {
@@ -132,14 +135,14 @@ fn check_entries(entries: &[String]) -> Vec<String> {
     let unexpected = entries
         .iter()
         .filter(|entry| !folders.contains(entry) && *entry != "README.md" && !entry.starts_with('.'))
-        .map(|entry| format!("crates/{entry} must move into one of the nine folders"));
+        .map(|entry| format!("crates/{entry} must move into one of the nine directories"));
     missing.chain(unexpected).collect()
 }
 
 fn check_location(name: &str, manifest: &Path) -> Option<String> {
     let (index, _) = locate(name)?;
     let directory = match FOLDERS[index] {
-        // A folder with a single crate is that crate.
+        // A directory that holds a single crate is itself the crate root.
         (folder, [[_]]) => format!("crates/{folder}"),
         (folder, _) => format!("crates/{folder}/{name}"),
     };
@@ -158,7 +161,7 @@ fn violations_of(subject: &Crate) -> Vec<String> {
     for dependency in &subject.dependencies {
         violations.extend(check_dependency(name, position, dependency));
     }
-    // Tests may use `testkit` and `testenv` (the library of `xtask`). For their other dependencies, the layers hold too.
+    // The layering also applies to dev-dependencies, except for `testkit` and `testenv` (the `xtask` library).
     for dependency in subject
         .dev_dependencies
         .iter()
@@ -190,7 +193,7 @@ fn check_dependency(name: &str, position: Position, dependency: &str) -> Option<
 fn check_layer(name: &str, position: Position, dependency: &str) -> Option<String> {
     let reason = match (position, self::position(dependency)?) {
         (_, _) if dependency == "hearth" => "is the server's binary",
-        (Layer(own, _), Layer(other, _)) if other < own => "is in a higher folder",
+        (Layer(own, _), Layer(other, _)) if other < own => "is in a higher directory",
         (Layer(own, _), Layer(other, _)) if other > own => return None,
         (Layer(_, own), Layer(_, other)) if other == own => "is in the same layer",
         (Layer(_, own), Layer(_, other)) if other < own => "is in a higher layer",
@@ -212,7 +215,7 @@ fn position(name: &str) -> Option<Position> {
     })
 }
 
-/// The indices of a crate's folder and layer in [`FOLDERS`].
+/// Returns a crate's directory and layer indices in [`FOLDERS`].
 fn locate(name: &str) -> Option<(usize, usize)> {
     FOLDERS.iter().enumerate().find_map(|(folder, (_, layers))| {
         let layer = layers.iter().position(|crates| crates.contains(&name))?;
@@ -220,7 +223,7 @@ fn locate(name: &str) -> Option<(usize, usize)> {
     })
 }
 
-/// The names that a table lists for a crate.
+/// Returns the entries that `table` lists for the crate `name`.
 fn listed<'name>(
     table: &'static [(&str, &[&str])],
     name: &'name str,
@@ -237,7 +240,7 @@ mod tests {
 
     use super::{Crate, FOLDERS, check_entries, check_location, violations_of};
 
-    /// Checks the violations of a crate with these dependencies.
+    /// Asserts that a crate with these dependencies produces exactly the `expected` violations.
     fn check(name: &str, dependencies: &[&str], dev_dependencies: &[&str], expected: &[&str]) {
         let set = |names: &[&str]| names.iter().map(ToString::to_string).collect();
         let subject = Crate {
@@ -262,13 +265,13 @@ mod tests {
             "storage",
             &["router"],
             &[],
-            &["storage must not depend on router, which is in a higher folder"],
+            &["storage must not depend on router, which is in a higher directory"],
         );
         check(
             "storage",
             &[],
             &["router"],
-            &["storage must not depend on router, which is in a higher folder"],
+            &["storage must not depend on router, which is in a higher directory"],
         );
         check("c2s", &["router"], &[], &[]);
         check(
@@ -293,7 +296,7 @@ mod tests {
         for pair in one_per_folder.windows(2) {
             let higher = pair[0];
             let lower = pair[1];
-            let violation = format!("{lower} must not depend on {higher}, which is in a higher folder");
+            let violation = format!("{lower} must not depend on {higher}, which is in a higher directory");
             check(higher, &[lower], &[], &[]);
             check(lower, &[higher], &[], &[violation.as_str()]);
         }
@@ -311,7 +314,7 @@ mod tests {
             check_entries(&entries),
             [
                 "crates/admin is missing",
-                "crates/misc must move into one of the nine folders"
+                "crates/misc must move into one of the nine directories"
             ]
         );
     }

@@ -1,5 +1,4 @@
-//! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `pictures`, `test`, `soak`, `cluster`,
-//! `web-client` and `package`.
+//! Development tasks, invoked as `cargo xtask TASK`. Run `cargo xtask help` for the list.
 
 mod cluster;
 mod command;
@@ -23,42 +22,42 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 const HELP: &str = "\
-cargo xtask run [ARGUMENT]…  download the web client into target/, build the server and run it with these arguments
-cargo xtask verify           check formatting, lints, documentation, dependencies between crates, function names, the
-                             router's method limit, the list of XEPs and, if cargo-deny is installed, external
-                             dependencies; changes nothing
-cargo xtask fix              apply automatic fixes of lints, and format the code
-cargo xtask xeps             update the list of XEPs in the manual and in the DOAP file
-cargo xtask manual           build the manual, which the console then shows at /manual/
-cargo xtask pictures         make the pictures of the README and the manual anew; takes ten minutes
-cargo xtask test [FILTER]…   run the default tier, or its tests whose name, executable or crate contains a FILTER; needs
-                             no root, and unpacks missing databases, clients and the browser into target/tools
+cargo xtask run [ARGUMENT]…  download the web client into target/, then build and run the server with these arguments
+cargo xtask verify           check formatting, lints, documentation, crate layering, function names, the router's
+                             method limit, the XEP list and, if cargo-deny is installed, third-party dependencies;
+                             modifies nothing
+cargo xtask fix              apply automatic lint fixes and format the code
+cargo xtask xeps             regenerate the XEP list in the manual and the DOAP file
+cargo xtask manual           build the manual, which the admin console serves at /manual/
+cargo xtask pictures         regenerate the screenshots for the README and the manual (about ten minutes)
+cargo xtask test [FILTER]…   run the default tier, or only tests whose name, binary or crate contains a FILTER; does not
+                             need root, and unpacks any missing databases, clients and browser into target/tools
     --full                   also run the slow tests and those that need root or system packages
-    --yes                    install system packages without asking (also for soak and pictures)
-cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours;
-                             without a FILTER, then fuzz
-    --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
+    --yes                    install system packages without prompting (also accepted by soak and pictures)
+cargo xtask soak [FILTER]…   run the extended fault and load tests against a release build (takes hours), followed by
+                             fuzzing if no FILTER is given
+    --from COMMIT            also build COMMIT, for the `rolling` test to upgrade from; must precede the filters
 cargo xtask soak chaos       check the delivery guarantees on a real cluster under random faults (crates/dev/sim)
 cargo xtask soak fuzz [TARGET]…
-                             fuzz all targets of crates/dev/fuzz, or these, for ten minutes each
-cargo xtask cluster          run three servers on this machine as a cluster, with PostgreSQL and two accounts, until
-                             Ctrl-C; their data is in target/cluster
-    --nodes N                number of servers, 1 to 9
-    --keep                   keep the data of the last run; otherwise the cluster starts empty
-    --release                use the optimised build, which takes much longer to compile
+                             run the given targets in crates/dev/fuzz (default: all) for ten minutes each
+cargo xtask cluster          run a local three-node cluster with PostgreSQL and two accounts until Ctrl-C; data is
+                             stored in target/cluster
+    --nodes N                number of nodes, 1 to 9
+    --keep                   reuse the data from the previous run instead of starting empty
+    --release                use a release build, which takes much longer to compile
 cargo xtask web-client [DIRECTORY]
-                             download the chat client of the page /chat, which is Converse.js, by npm; without a
-                             DIRECTORY, for the servers in this source code's target directory
+                             download Converse.js, the web client served at /chat, using npm; by default, install it
+                             for the binaries in this checkout's target directory
 cargo xtask package          build a Debian package, a container image and a tarball in target/package
-    --binary FILE            pack this program instead of making a release build
-    --image-files DIRECTORY  only write the files of the container image, for docker/Dockerfile
-    --test [PART]…           test them, too (as root); parts: deb, containers, chart, monitoring, workflows
-    --yes                    install missing system packages without asking
+    --binary FILE            package this binary instead of compiling a release build
+    --image-files DIRECTORY  only write the container image's files, for use by docker/Dockerfile
+    --test [SUITE]…          also test the packages (requires root): deb, containers, chart, monitoring, workflows
+    --yes                    install missing system packages without prompting
 
-Exit status: 0 success, 1 failure, 2 wrong usage.
+Exit status: 0 success, 1 failure, 2 usage error.
 ";
 
-/// Names of all tasks.
+/// Task names, used to recognize `TASK --help`.
 const TASKS: &[&str] = &[
     "run",
     "verify",
@@ -118,7 +117,7 @@ fn unknown(words: &[&str]) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Exit status of a task. Prints the error if there is one.
+/// Converts a task's outcome to an exit code, printing the error if there is one.
 fn status(outcome: Result<bool>) -> ExitCode {
     match outcome {
         Ok(true) => ExitCode::SUCCESS,

@@ -8,28 +8,28 @@ use anyhow::{Context, Result};
 use crate::metadata::Metadata;
 use crate::{command, install};
 
-/// Version of mdBook.
 const MDBOOK: &str = "0.5.2";
-/// Directory of the manual below the target directory. The server looks for it there, from its own directory.
+/// Output path within the target directory, where the server looks for the manual relative to its own binary.
 const DIRECTORY: &str = "share/hearth/manual";
 
-/// Builds the manual for the programs in the target directory; true if that succeeds.
+/// Builds the manual and prints its location.
 pub(crate) fn manual() -> Result<bool> {
     let directory = build(&Metadata::read(&[])?.target_directory)?;
-    println!("the manual is in {}", directory.join("index.html").display());
+    println!("manual written to {}", directory.join("index.html").display());
     Ok(true)
 }
 
-/// Builds the manual for the programs in the target directory, and returns its directory. Installs mdBook if needed.
+/// Builds the manual under `target`, installing mdBook if necessary, and returns the output directory.
 pub(crate) fn build(target: &Path) -> Result<PathBuf> {
     let directory = target.join(DIRECTORY);
     let mut build = Command::new(mdbook(target)?);
     build.arg("build").arg(command::root().join("web/manual"));
-    command::output(build.arg("--dest-dir").arg(&directory)).context("cannot build the manual")?;
+    command::output(build.arg("--dest-dir").arg(&directory)).context("failed to build the manual")?;
     Ok(directory)
 }
 
-/// Installs mdBook: prebuilt if micromamba is there. Otherwise Cargo compiles it, which takes some minutes.
+/// Installs mdBook and returns its path. Uses a prebuilt binary if micromamba is available, since compiling takes
+/// several minutes.
 fn mdbook(target: &Path) -> Result<PathBuf> {
     if command::on_path("micromamba").is_some() {
         match install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK}"))]) {
@@ -40,7 +40,7 @@ fn mdbook(target: &Path) -> Result<PathBuf> {
     let (directory, package) = (target.join("tools/mdbook"), format!("mdbook@{MDBOOK}"));
     install::install_once(&directory, &[&package], || {
         let mut install = command::cargo(["install", &package, "--locked", "--debug"]);
-        // Without the commands `serve` and `watch`.
+        // Omit the `serve` and `watch` subcommands.
         install.args(["--no-default-features", "--features", "search", "--root"]);
         command::output(install.arg(&directory)).map(drop)
     })?;

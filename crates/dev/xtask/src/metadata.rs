@@ -8,24 +8,23 @@ use serde_json::Value;
 
 use crate::command;
 
-/// Crates of the workspace, and Cargo's target directory.
+/// The parts of `cargo metadata` output that the tasks use.
 pub(crate) struct Metadata {
     pub(crate) target_directory: PathBuf,
     pub(crate) crates: Vec<Crate>,
 }
 
-/// A crate of the workspace.
+/// A workspace member.
 pub(crate) struct Crate {
     pub(crate) name: String,
-    /// Path of its `Cargo.toml`.
+    /// Path to the crate's `Cargo.toml`.
     pub(crate) manifest: PathBuf,
-    /// Its library, programs and test binaries.
+    /// Names of the crate's library, binary and test targets.
     pub(crate) targets: BTreeSet<String>,
-    /// Direct dependencies, without those of tests.
+    /// Direct normal and build dependencies.
     pub(crate) dependencies: BTreeSet<String>,
-    /// Additional dependencies of its tests.
     pub(crate) dev_dependencies: BTreeSet<String>,
-    /// Direct and indirect dependencies, without those of tests.
+    /// Transitive dependencies, excluding dev-dependencies.
     pub(crate) all_dependencies: BTreeSet<String>,
 }
 
@@ -33,7 +32,7 @@ impl Metadata {
     /// Runs `cargo metadata` with these additional arguments.
     pub(crate) fn read(arguments: &[&str]) -> Result<Self> {
         let text = command::output(command::cargo(["metadata", "--format-version", "1"]).args(arguments))?;
-        Self::parse(&serde_json::from_str(&text)?).context("unexpected output of cargo metadata")
+        Self::parse(&serde_json::from_str(&text)?).context("unexpected output from `cargo metadata`")
     }
 
     fn parse(metadata: &Value) -> Option<Self> {
@@ -77,7 +76,7 @@ fn names(metadata: &Value) -> Option<BTreeMap<&str, String>> {
         .collect()
 }
 
-/// Dependencies of each package, by package ID; without those of tests only.
+/// Builds the dependency graph by package ID, omitting dev-only edges.
 fn graph(metadata: &Value) -> Option<BTreeMap<&str, Vec<&str>>> {
     let is_needed_to_build = |dependency: &&Value| {
         let kinds = dependency["dep_kinds"].as_array();
@@ -152,7 +151,7 @@ mod tests {
         });
         let metadata = Metadata::parse(&metadata).unwrap();
         let [router] = metadata.crates.as_slice() else {
-            panic!("one crate was given");
+            panic!("expected exactly one crate");
         };
         assert_eq!(router.name, "router");
         assert!(router.dependencies.iter().eq(["bytes", "cc"]));

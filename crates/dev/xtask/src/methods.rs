@@ -1,4 +1,4 @@
-//! Limits the number of methods of `Router`, and of every type that could take over its role.
+//! Caps the method count of `Router` and related types so that none of them grows into a god object.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use anyhow::{Result, ensure};
 
 use crate::sources;
 
-/// Maximum number of inherent methods and associated functions of one type, over all its `impl` blocks.
+/// Maximum number of inherent methods and associated functions per type, across all `impl` blocks.
 const METHODS_MAX: usize = 100;
 
 /// The router, and the crates that were split off from it.
 const CRATES: [&str; 3] = ["router", "antispam", "push"];
 
-/// Types with too many methods, one line each.
+/// Returns one message per type that exceeds the limit.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for name in CRATES {
         let files = sources::rust_files(&format!("crates*/{name}/src/*.rs"))?;
         ensure!(
             !files.is_empty(),
-            "the crate {name} was not found; update `CRATES` in xtask"
+            "crate {name} not found; update `CRATES` in xtask"
         );
 
         let counts = count_methods(files.iter().map(|(_, source)| source.as_str()));
@@ -52,7 +52,7 @@ fn count_methods<'a>(files: impl IntoIterator<Item = &'a str>) -> BTreeMap<&'a s
     counts
 }
 
-/// The type that the text after `impl` names; `None` for a trait implementation.
+/// Extracts the type name from the text following `impl`, or returns `None` for a trait implementation.
 fn inherent_type(header: &str) -> Option<&str> {
     if header.contains(" for ") {
         return None;

@@ -1,4 +1,4 @@
-//! Function names: one that begins like a question (`is_`, `has_`, …) must return the answer.
+//! Checks that functions named like predicates (`is_`, `has_`, …) return a value.
 
 use anyhow::Result;
 
@@ -6,20 +6,20 @@ use crate::sources;
 
 const PREFIXES: [&str; 5] = ["is_", "has_", "can_", "may_", "should_"];
 
-/// Wrong names in all Rust files, one line each.
+/// Returns one message per misnamed function in the workspace.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for (file, source) in sources::rust_files("*.rs")? {
         violations.extend(
             wrong_names(&source)
                 .into_iter()
-                .map(|(line, name)| format!("{file}:{line}: {name} returns nothing: begin its name with a verb")),
+                .map(|(line, name)| format!("{file}:{line}: {name} is named like a predicate but returns nothing")),
         );
     }
     Ok(violations)
 }
 
-/// Functions that are named like a question and return nothing, each with its line.
+/// Returns the line number and name of each predicate-style function that returns nothing.
 fn wrong_names(source: &str) -> Vec<(usize, String)> {
     let code = without_comments_and_literals(source);
     let mut wrong = Vec::new();
@@ -41,7 +41,8 @@ fn is_identifier(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-/// Whether a function returns anything but `()` or a future of it. `signature` is the code after its name.
+/// Returns whether the return type is anything but `()` or a future of `()`. `signature` starts after the function
+/// name.
 fn returns_value(signature: &str) -> bool {
     let is_end = |at: usize| {
         let rest = &signature[at..];
@@ -69,7 +70,7 @@ fn returns_value(signature: &str) -> bool {
     !(returned.is_empty() || returned == "()" || is_empty_future)
 }
 
-/// The source with spaces in place of comments, strings and characters. Lines stay where they are.
+/// Replaces comments and string and character literals with spaces, preserving line numbers.
 fn without_comments_and_literals(source: &str) -> String {
     let mut code = String::with_capacity(source.len());
     let mut rest = source;
@@ -86,7 +87,7 @@ fn without_comments_and_literals(source: &str) -> String {
     code
 }
 
-/// Length in bytes of the comment or literal that `source` begins with; 0 if there is none.
+/// Returns the byte length of the comment or literal at the start of `source`, or 0 if there is none.
 fn comment_or_literal(source: &str) -> usize {
     let up_to = |end: &str, from: usize| {
         let found = source[from..].find(end);
@@ -107,7 +108,7 @@ fn comment_or_literal(source: &str) -> usize {
             return up_to(&format!("\"{}", &raw[..hashes]), hashes + 2);
         }
     }
-    // `'a'` and `'\n'` are characters, `'a` is a lifetime.
+    // `'a'` and `'\n'` are character literals, but `'a` is a lifetime.
     let is_character = source.starts_with("'\\") || source.chars().nth(2) == Some('\'');
     if source.starts_with('\'') && is_character {
         return quoted(source, '\'');
@@ -115,7 +116,7 @@ fn comment_or_literal(source: &str) -> usize {
     0
 }
 
-/// Length of a literal in quotes, in which a backslash escapes the next character.
+/// Returns the byte length of a quoted literal, honoring backslash escapes.
 fn quoted(source: &str, quote: char) -> usize {
     let mut letters = source.char_indices().skip(1);
     while let Some((at, letter)) = letters.next() {
@@ -128,7 +129,7 @@ fn quoted(source: &str, quote: char) -> usize {
     source.len()
 }
 
-/// Length of a block comment. Block comments nest.
+/// Returns the byte length of a possibly nested block comment.
 fn block_comment(source: &str) -> usize {
     let mut depth = 0_u32;
     let mut at = 0;

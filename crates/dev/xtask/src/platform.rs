@@ -36,7 +36,7 @@ const BYPASSES: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-/// Functions that replace a part of the operating system.
+/// Functions that replace an OS facility with a simulated one.
 const SUBSTITUTIONS: &[&str] = &[
     "install_on_this_thread(",
     "substitute_clock(",
@@ -45,16 +45,16 @@ const SUBSTITUTIONS: &[&str] = &[
     "substitute_network(",
 ];
 
-/// Paths that may call them, besides tests.
+/// Non-test paths that may call the `SUBSTITUTIONS`.
 const MAY_SUBSTITUTE: &[&str] = &["/assembly/src/platform.rs", "/fuzz/", "/sim/", "/testkit/", "/xtask/"];
 
-/// Forbidden calls, one line each.
+/// Returns one message per forbidden call.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let files = sources::rust_files("crates*/src/*.rs")?;
     for name in CRATES {
         ensure!(
             files.iter().any(|(path, _)| is_in_crate(path, name)),
-            "the crate {name} was not found; update `CRATES` in xtask"
+            "crate {name} not found; update `CRATES` in xtask"
         );
     }
     Ok(files.iter().flat_map(|(path, source)| check(path, source)).collect())

@@ -1,4 +1,4 @@
-//! `cargo xtask run`: installs what is missing, builds the server and starts it.
+//! `cargo xtask run`: installs any missing web assets, then builds and starts the server.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -10,10 +10,10 @@ use crate::command::{self, cargo};
 use crate::metadata::Metadata;
 use crate::{manual, web_client};
 
-/// Runs `hearth` with these arguments in the current directory; false if the build fails.
+/// Runs `hearth` with `arguments` in the current directory. Returns `false` if the build fails.
 pub(crate) fn run(arguments: &[&str]) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
-    // Other commands need neither the chat client nor the manual.
+    // Only the server itself needs the web client and the manual.
     if arguments
         .first()
         .is_none_or(|first| *first == "run" || first.starts_with('-'))
@@ -23,25 +23,26 @@ pub(crate) fn run(arguments: &[&str]) -> Result<bool> {
     if !command::succeeds(&mut build(&["hearth"]))? {
         return Ok(false);
     }
-    // Replaces this process, so that Ctrl-C and other signals reach the server directly.
+    // Use exec so that Ctrl-C and other signals reach the server directly.
     let error = Command::new(target.join("debug/hearth")).args(arguments).exec();
-    bail!("cannot start the server: {error}")
+    bail!("failed to start the server: {error}")
 }
 
-/// Installs the chat client and the manual for the programs in the target directory. A server runs without them, too.
+/// Installs the web client and the manual under `target`. Failures are not fatal, since the server runs without them.
 pub(crate) fn install_pages(target: &Path) {
     if let Err(error) = web_client::install(target) {
-        println!("the server will have no chat page: {error:#}");
+        println!("the web client will be unavailable: {error:#}");
     }
     if let Err(error) = manual::build(target) {
-        println!("the console will have no manual: {error:#}");
+        println!("the manual will be unavailable in the admin console: {error:#}");
     }
 }
 
-/// The command that builds these programs so that `cargo xtask test` compiles none of their crates again.
+/// Returns a command that builds the given binaries in a way that `cargo xtask test` can reuse.
 ///
-/// Cargo compiles a crate anew for each set of features. The tests turn on more of them, in tokio among others. Cargo
-/// takes the same set if it builds the whole workspace and any example. This example is the smallest.
+/// Cargo recompiles a crate for each feature set, and the tests enable extra features, for example in Tokio. Building
+/// the whole workspace with any example resolves the same features as the tests, and `jid_cost` is the smallest
+/// example.
 pub(crate) fn build(programs: &[&str]) -> Command {
     let mut build = cargo(["build", "--workspace", "--example", "jid_cost"]);
     build.args(programs.iter().flat_map(|program| ["--bin", program]));

@@ -1,4 +1,4 @@
-//! Source files of the workspace.
+//! Reads the workspace's source files for the custom lints.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::command;
 
-/// Paths and contents of the Rust files that match a pattern of git. Ignored files are left out.
+/// Returns the path and contents of each file that matches a Git pathspec, skipping ignored files.
 pub(crate) fn rust_files(pattern: &str) -> Result<Vec<(String, String)>> {
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"];
     let paths = command::output(Command::new("git").args(list).arg(pattern).current_dir(command::root()))?;
@@ -15,7 +15,7 @@ pub(crate) fn rust_files(pattern: &str) -> Result<Vec<(String, String)>> {
         let file = command::root().join(path);
         // A deleted file is still in the index until the deletion is staged.
         if file.exists() {
-            let source = std::fs::read_to_string(&file).with_context(|| format!("cannot read {path}"))?;
+            let source = std::fs::read_to_string(&file).with_context(|| format!("failed to read {path}"))?;
             files.push((path.to_owned(), source));
         }
     }

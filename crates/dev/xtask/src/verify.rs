@@ -1,4 +1,5 @@
-//! `cargo xtask verify` checks the source code and changes nothing. `cargo xtask fix` repairs what tools can repair.
+//! `cargo xtask verify`, which runs read-only checks on the source code, and `cargo xtask fix`, which applies automatic
+//! fixes.
 
 use std::process::Command;
 
@@ -13,7 +14,7 @@ use crate::names;
 use crate::platform;
 use crate::xeps;
 
-/// Runs every check, also after one has failed; true if all succeed.
+/// Runs every check, continuing after failures, and returns whether all of them passed.
 pub(crate) fn verify() -> Result<bool> {
     let metadata = Metadata::read(&["--locked"])?;
     let mut failed = Vec::new();
@@ -49,7 +50,7 @@ pub(crate) fn verify() -> Result<bool> {
     Ok(failed.is_empty())
 }
 
-/// Applies the automatic fixes of the lints, then formats the code.
+/// Applies Clippy's automatic fixes, then formats the code.
 pub(crate) fn fix() -> Result<bool> {
     let fixed = run("lints", &mut lints(&["--fix", "--allow-dirty", "--allow-staged"]))?;
     let formatted = run("format", &mut cargo(["fmt", "--all"]))?;
@@ -67,7 +68,7 @@ fn run(name: &str, command: &mut Command) -> Result<bool> {
     command::succeeds(command)
 }
 
-/// Prints the violations of a check; true if there are none.
+/// Prints a check's violations and returns `true` if there are none.
 fn report(name: &str, violations: &[String]) -> Result<bool> {
     println!("== {name}");
     for violation in violations {
@@ -76,7 +77,7 @@ fn report(name: &str, violations: &[String]) -> Result<bool> {
     Ok(violations.is_empty())
 }
 
-/// Checks licences, banned crates and sources, and known vulnerabilities if their database was downloaded before.
+/// Runs cargo-deny's license, ban and source checks, plus the advisory check if its database has been downloaded.
 fn dependencies(metadata: &Metadata) -> Result<bool> {
     println!("== dependencies");
     let Some(program) = install::cargo_deny(&metadata.target_directory) else {
@@ -96,13 +97,13 @@ fn dependencies(metadata: &Metadata) -> Result<bool> {
     if has_advisories() {
         deny.arg("advisories");
     } else {
-        println!("skipped: known vulnerabilities; `cargo deny fetch` downloads their database");
+        println!("skipped: security advisories (`cargo deny fetch` downloads the database)");
     }
     command::succeeds(deny.current_dir(command::root()))
 }
 
-/// Whether cargo-deny's database of known vulnerabilities was downloaded. It is a directory; a failed download leaves
-/// only a lock file.
+/// Returns whether the advisory database has been downloaded. Looks for a directory, since a failed download leaves a
+/// lock file behind.
 fn has_advisories() -> bool {
     let home = std::env::var_os("CARGO_HOME").map(Into::into);
     let home = home.or_else(|| std::env::home_dir().map(|home| home.join(".cargo")));

@@ -1,5 +1,6 @@
-//! `cargo xtask web-client`: downloads Converse.js, the chat client of the page `/chat`. npm's own settings decide from
-//! where. The archive must have the hash that the repository names.
+//! `cargo xtask web-client`: installs Converse.js, the web client served at `/chat`.
+//!
+//! The package is downloaded from npm's configured registry and verified against the hash pinned in this repository.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,28 +12,28 @@ use crate::command;
 use crate::install::Node;
 use crate::metadata::Metadata;
 
-/// Name, version and hash of the package, and how to change them.
+/// The pinned package name, version and hash, with instructions for updating them.
 const PACKAGE: &str = include_str!("../../../../web/converse.js.txt");
-/// Directory of the client below the target directory. The server looks for it there, from its own directory.
+/// Install path within the target directory, where the server looks for the client relative to its own binary.
 const DIRECTORY: &str = "share/hearth/web-client";
-/// File in the directory that says which package it is.
+/// Stamp file that records which package is installed.
 const INSTALLED: &str = "installed.txt";
-/// Parts of the package that no browser needs.
+/// Package contents that browsers do not need.
 const LEFT_OUT: &[&str] = &["*.map", "package/docs", "package/sass", "package/src"];
-/// Script for Node.js that prints the hash of a file. Its arguments are the algorithm and the file.
+/// Node.js script that takes an algorithm and a path and prints the file's Base64 digest.
 const HASH_SCRIPT: &str = "const [algorithm, file] = process.argv.slice(1); \
      require('crypto').createHash(algorithm).update(require('fs').readFileSync(file)).digest('base64')";
 
-/// Installs the client in this directory, or for the programs in the target directory; true if that succeeds.
+/// Installs the client in `directory`, or under the target directory by default, and prints its location.
 pub(crate) fn web_client(directory: Option<&str>) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
     let directory = directory.map_or_else(|| target.join(DIRECTORY), PathBuf::from);
     install_in(&directory, &target)?;
-    println!("the chat client is in {}", directory.display());
+    println!("web client installed in {}", directory.display());
     Ok(true)
 }
 
-/// Installs the client for the programs in the target directory, unless it is there already.
+/// Installs the client under `target` unless it is already up to date.
 pub(crate) fn install(target: &Path) -> Result<()> {
     install_in(&target.join(DIRECTORY), target)
 }
@@ -46,15 +47,15 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
     let has_files = directory.read_dir().is_ok_and(|mut files| files.next().is_some());
     ensure!(
         !has_files || directory.join("package.json").exists(),
-        "{} contains something else",
+        "{} is not empty and does not contain the web client",
         directory.display()
     );
     let node = Node::provide(target)?;
     println!("installing {package}");
-    // Beside the final directory, so that it can be renamed.
+    // Download next to the destination so that the result can be renamed into place.
     let download = directory.with_extension("new");
     remove(&download)?;
-    fs::create_dir_all(&download).with_context(|| format!("cannot create {}", download.display()))?;
+    fs::create_dir_all(&download).with_context(|| format!("failed to create {}", download.display()))?;
     let unpacked = unpack(package, hash, &node, &download);
     let installed = unpacked.and_then(|unpacked| {
         fs::write(unpacked.join(INSTALLED), wanted)?;
@@ -62,10 +63,10 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
         Ok(fs::rename(unpacked, directory)?)
     });
     remove(&download)?;
-    installed.with_context(|| format!("cannot install {package}"))
+    installed.with_context(|| format!("failed to install {package}"))
 }
 
-/// Downloads the package, checks its hash, and unpacks it. Returns its directory.
+/// Downloads, verifies and unpacks the package, and returns its directory.
 fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<PathBuf> {
     let mut pack = node.npm()?;
     command::output(pack.args(["pack", package, "--loglevel=error"]).current_dir(download))?;
@@ -73,13 +74,13 @@ fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<Pat
         .read_dir()?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .find(|path| path.extension().is_some_and(|extension| extension == "tgz"))
-        .context("npm has downloaded nothing")?;
-    let (algorithm, expected) = hash.split_once('-').context("the hash has no algorithm")?;
+        .context("`npm pack` produced no archive")?;
+    let (algorithm, expected) = hash.split_once('-').context("hash is missing its algorithm prefix")?;
     let mut hashing = node.command();
     let found = command::output(hashing.args(["-p", HASH_SCRIPT, algorithm]).arg(&archive))?;
     ensure!(
         found.trim() == expected,
-        "its hash is {algorithm}-{}, but web/converse.js.txt names {hash}",
+        "hash mismatch: got {algorithm}-{}, but web/converse.js.txt specifies {hash}",
         found.trim()
     );
     let mut tar = Command::new("tar");
@@ -89,20 +90,20 @@ fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<Pat
     Ok(download.join("package"))
 }
 
-/// Name with version, and hash, from the text of the file.
+/// Parses the pin file into `(name@version, hash)`.
 fn parse(text: &str) -> Result<(&str, &str)> {
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
     let words = lines.next().and_then(|line| line.split_once(' '));
     match (words, lines.next()) {
         (Some(words), None) => Ok(words),
-        _ => bail!("web/converse.js.txt must have one line with a package and its hash"),
+        _ => bail!("web/converse.js.txt must contain exactly one line with a package and its hash"),
     }
 }
 
 /// Deletes a directory if it exists.
 fn remove(directory: &Path) -> Result<()> {
     if directory.exists() {
-        fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+        fs::remove_dir_all(directory).with_context(|| format!("failed to remove {}", directory.display()))?;
     }
     Ok(())
 }
@@ -113,9 +114,9 @@ mod tests {
 
     #[test]
     fn the_repository_names_one_package_with_its_hash() {
-        let (package, hash) = parse(PACKAGE).expect("a package");
+        let (package, hash) = parse(PACKAGE).expect("pin file should parse");
         assert!(package.starts_with("converse.js@"), "{package}");
-        let (algorithm, digest) = hash.split_once('-').expect("an algorithm");
+        let (algorithm, digest) = hash.split_once('-').expect("hash should have an algorithm prefix");
         let length = match algorithm {
             "sha256" => 44,
             "sha512" => 88,

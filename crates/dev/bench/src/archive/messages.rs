@@ -1,4 +1,4 @@
-//! Messages of a large archive, written by the storage code of the server.
+//! Generates a large synthetic archive by writing directly through the storage layer.
 
 use crate::client::Accounts;
 use crate::hearth::DOMAIN;
@@ -9,22 +9,22 @@ use protocol::xep::full_text::searchable_text;
 use std::time::{Duration, Instant};
 use storage::{AccountId, ArchiveLimits, Clock as _, Log, LogId, Options, Storage, StoredMessage, SystemClock};
 
-/// Time between the first and the last message: half a year.
+/// Time span covered by the archive (six months).
 const PERIOD: Duration = Duration::from_secs(183 * 24 * 60 * 60);
-/// Number of contacts who have sent the messages in turn.
+/// Number of senders, assigned round-robin.
 const CONTACTS: u32 = 100;
-/// Distance between two messages of the contact with few messages.
+/// One in this many messages comes from the low-volume contact.
 const RARE: u32 = 50_000;
-/// Messages that are queued at the same time; the queue has room for 50,000.
+/// Messages per write batch. Must stay below the write queue's capacity of 50,000.
 const QUEUED: u32 = 10_000;
-/// Tasks that add words to the index. Each pauses between its transactions, for the sake of a running server.
+/// Number of concurrent full-text indexers. Each one pauses between transactions to avoid starving a live server.
 const INDEXERS: usize = 4;
 
-/// Messages at regular intervals, numbered from 0 on.
+/// A sequence of evenly spaced messages, indexed from 0.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Messages {
     count: u32,
-    /// Time of the first one.
+    /// Timestamp of the first message.
     begin: Timestamp,
 }
 
@@ -36,12 +36,11 @@ impl Messages {
         }
     }
 
-    /// Number of the message in the middle.
+    /// Returns the index of the middle message.
     pub(super) fn middle(&self) -> u32 {
         self.count / 2
     }
 
-    /// Time of a message.
     pub(super) fn time(&self, number: u32) -> Timestamp {
         self.begin + PERIOD / self.count * number
     }
@@ -50,8 +49,9 @@ impl Messages {
         LogId::first_at(self.time(number))
     }
 
-    /// Writes all messages to the archive of the first account. If they should be found by their words, too, those are
-    /// added to the index. Returns the rows that were written each second.
+    /// Writes all messages to the first account's archive and, if `has_words` is set, builds the full-text index.
+    ///
+    /// Returns the write throughput in rows per second.
     pub(super) fn write(&self, url: &str, has_words: bool) -> anyhow::Result<f64> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
@@ -60,7 +60,7 @@ impl Messages {
             self.append(storage.log(), first_account(&storage).await?).await?;
             let rate = f64::from(self.count) / began.elapsed().as_secs_f64();
             if has_words {
-                eprintln!("adding their words to the index");
+                eprintln!("building the full-text index");
                 let indexers = (0..INDEXERS).map(|_| storage.log().index_words(searchable_text, u64::MAX));
                 try_join_all(indexers).await?;
             }
@@ -96,7 +96,7 @@ impl Messages {
     }
 }
 
-/// Applies an age limit of one day, as the server's job does. Returns the rows that were deleted each second.
+/// Prunes the archive to one day, as the retention job would, and returns the throughput in rows per second.
 pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -113,7 +113,7 @@ pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
     })
 }
 
-/// Bare JID of the contact who has sent a message.
+/// Returns the sender's bare JID for message `number`.
 pub(super) fn peer(number: u32) -> String {
     if number.is_multiple_of(RARE) {
         return format!("rare@{DOMAIN}");
@@ -121,18 +121,18 @@ pub(super) fn peer(number: u32) -> String {
     format!("contact{}@{DOMAIN}", number % CONTACTS)
 }
 
-/// Words of different frequency: the first one is in every tenth message, the last one in every 100,000th.
+/// Returns three search terms, which occur in one of every 10, 1,000 and 100,000 messages.
 fn words(number: u32) -> String {
     [10, 1_000, 100_000].map(|interval| word(interval, number)).join(" ")
 }
 
-/// Word that a message has in common with each one at this distance.
+/// Returns the term in message `number` that recurs every `interval` messages.
 pub(super) fn word(interval: u32, number: u32) -> String {
     format!("every{interval}x{}x", number % interval)
 }
 
 async fn first_account(storage: &Storage) -> anyhow::Result<AccountId> {
-    let host = storage.hosts().find(DOMAIN).await?.context("the host is missing")?;
+    let host = storage.hosts().find(DOMAIN).await?.context("host not found")?;
     let account = storage.accounts().find(host, &Accounts::default().user(0)).await?;
-    Ok(account.context("the account is missing")?.id)
+    Ok(account.context("account not found")?.id)
 }

@@ -1,10 +1,4 @@
-//! `bench archive`: the cost of pages from a large archive (XEP-0313).
-//!
-//! | to find | look in |
-//! |---|---|
-//! | the messages of the archive | `messages` |
-//! | the table's rows: queries with their targets | `queries` |
-//! | the client that reads the pages | `reader` |
+//! `bench archive`: measures the cost of MAM queries (XEP-0313) against a large archive.
 
 mod messages;
 mod queries;
@@ -22,21 +16,21 @@ use std::path::PathBuf;
 
 /// Explanations printed below the tables.
 const NOTES: &str = "\
-One client reads one page after another, with 50 messages at most. 'last one' is the slowest page.
-The CPU time of PostgreSQL is not counted.
+A single client fetches pages of up to 50 messages sequentially. 'max latency' is the slowest page.
+CPU time excludes PostgreSQL.
 ";
 
-/// Properties for an archive of any size that can be searched.
+/// Properties that lift the retention limits and enable full-text search.
 const PROPERTIES: [(&str, &str); 3] = [
     ("archive.max_messages", "0"),
     ("archive.retention_days", "0"),
     ("archive.full_text", "true"),
 ];
 
-/// Options of `bench archive`.
+/// Arguments for `bench archive`.
 #[derive(Debug, clap::Args)]
 pub struct Archive {
-    /// The server's program. Default: `hearth` in the directory of this program.
+    /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
     /// Number of messages in the archive.
@@ -48,15 +42,15 @@ pub struct Archive {
     /// Measure only SQLite.
     #[arg(long)]
     without_postgres: bool,
-    /// Run only queries whose name contains this text. Without searches for words, the preparation is much shorter.
+    /// Run only queries whose name contains this string. Setup is much faster if no full-text search is selected.
     #[arg(long)]
     only: Vec<String>,
 }
 
 impl Archive {
-    /// Fills an archive on each database, reads pages from it, and prints a table.
+    /// Populates an archive on each database backend, runs the queries and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
-        ensure!(self.pages > 0, "at least one page is needed");
+        ensure!(self.pages > 0, "--pages must be at least 1");
         let messages = Messages::new(self.rows);
         let mut queries = queries::all(&messages);
         queries.retain(|query| self.only.is_empty() || self.only.iter().any(|only| query.name.contains(only)));
@@ -98,7 +92,7 @@ impl Archive {
         print!("{}", table::render(&lines, &[name], name, &results));
         let deleted = messages::delete_old(&url)?;
         println!(
-            "retention deletes {deleted:.0} rows a second; the log's writer alone has written {written:.0} a second\n"
+            "retention: {deleted:.0} rows/s deleted; log writer in isolation: {written:.0} rows/s written\n"
         );
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Queries of the archive, with the targets of their pages.
+//! The MAM queries to benchmark, and their performance targets.
 
 use super::messages::{Messages, peer, word};
 use crate::compare::measure::{Measure, Row, Target};
@@ -7,29 +7,27 @@ use protocol::xep::datetime;
 use protocol::xep::full_text;
 use std::fmt::Write as _;
 
-/// Messages in a page.
 const PAGE_MESSAGES: usize = 50;
-/// Target for the CPU time of the last page, in microseconds.
+/// CPU time target for fetching the last page, in microseconds.
 const CPU_MICROS_MAX: f64 = 600.0;
-/// Target for the slowest page of any query, in milliseconds.
+/// Worst-case latency target for every query, in milliseconds.
 const MILLIS_MAX: f64 = 100.0;
-/// End of a page request for the newest messages (XEP-0059).
+/// RSM element that selects the newest messages (XEP-0059).
 const LAST: &str = "<before/>";
 
-/// A query, always for the same page.
+/// A MAM query for one fixed page.
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) name: &'static str,
     /// The query as an IQ stanza with the ID `page`.
     pub(super) stanza: String,
-    /// It searches for words.
+    /// Whether the query needs the full-text index.
     pub(super) has_words: bool,
-    /// No message matches.
+    /// Whether the query is expected to match nothing.
     pub(super) is_empty: bool,
     rows: [Row; 2],
 }
 
-/// All queries.
 pub(super) fn all(messages: &Messages) -> Vec<Query> {
     let middle = messages.middle();
     let date = datetime::format(messages.time(middle));
@@ -46,25 +44,25 @@ pub(super) fn all(messages: &Messages) -> Vec<Query> {
             &[],
             &format!("<before>{}</before>", messages.id(middle)),
         ),
-        query("last page of a contact", &[with(1)], LAST),
-        query("last page of a contact with few messages", &[with(0)], LAST),
-        query("page from a date on", &[("start", date.clone())], ""),
-        query("last page until a date", &[("end", date.clone())], LAST),
-        query("last page of a contact until a date", &[with(1), ("end", date)], LAST),
-        words("word of all messages", "gentleman".to_owned()),
-        words("word of every tenth message", word(10, 1)),
-        words("word of one message in 100,000", word(100_000, 1)),
+        query("last page, filtered by contact", &[with(1)], LAST),
+        query("last page, filtered by a low-volume contact", &[with(0)], LAST),
+        query("first page after a date", &[("start", date.clone())], ""),
+        query("last page before a date", &[("end", date.clone())], LAST),
+        query("last page before a date, filtered by contact", &[with(1), ("end", date)], LAST),
+        words("search matching every message", "gentleman".to_owned()),
+        words("search matching 1 in 10 messages", word(10, 1)),
+        words("search matching 1 in 100,000 messages", word(100_000, 1)),
         Query {
             is_empty: true,
             ..words(
-                "two frequent words that no message has both",
+                "search for two common terms that never occur together",
                 format!("{} {}", word(10, 1), word(10, 2)),
             )
         },
     ]
 }
 
-/// Creates a query with these fields of its form, for the page that `position` describes.
+/// Builds a query from data form `fields` and the RSM element `position`.
 fn query(name: &'static str, fields: &[(&str, String)], position: &str) -> Query {
     let mut stanza = "<iq type='set' id='page'><query xmlns='urn:xmpp:mam:2'>\
                       <x xmlns='jabber:x:data' type='submit'>\

@@ -1,4 +1,4 @@
-//! A client that reads one page after another.
+//! A client that fetches archive pages sequentially and times them.
 
 use super::queries::Query;
 use crate::client::{Fleet, Goal, Security, Sessions, Traffic};
@@ -13,13 +13,11 @@ use crate::wire::{Hub, Writers};
 use anyhow::ensure;
 use std::time::{Duration, Instant};
 
-/// Pages that are read before the measurement, for each query.
+/// Number of untimed requests per query.
 const WARM_UP: usize = 10;
-/// Timeout for a page.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts the server and reads the same page `pages` times for each query. `add` gets the number of the query and its
-/// result.
+/// Starts the server and runs each query `pages` times, passing the query's index and result to `add`.
 pub(super) fn read_pages(
     setup: &ServerSetup,
     queries: &[Query],
@@ -75,7 +73,7 @@ fn measure(
     })
 }
 
-/// Reads a page; returns the time until its end.
+/// Fetches one page and returns the latency.
 fn read(hub: &mut Hub, fleet: &mut Fleet<'_, Reader>, query: &Query) -> anyhow::Result<Duration> {
     let began = Instant::now();
     fleet.run_action(hub, |reader, sessions, out| {
@@ -85,23 +83,23 @@ fn read(hub: &mut Hub, fleet: &mut Fleet<'_, Reader>, query: &Query) -> anyhow::
     while fleet.traffic.answer.is_none() {
         hub.round(fleet, Some(Duration::from_millis(100)))?;
         ensure_no_failure(&fleet.failures)?;
-        ensure!(began.elapsed() < TIMEOUT, "timeout for a page");
+        ensure!(began.elapsed() < TIMEOUT, "timed out waiting for a page");
     }
     let took = began.elapsed();
     let (answer, messages) = (fleet.traffic.answer.take().unwrap_or_default(), fleet.traffic.messages);
     ensure!(
         scan::attribute(&answer, b"type") == Some(b"result") && (messages == 0) == query.is_empty,
-        "the page has {messages} messages and this end: {}",
+        "unexpected page with {messages} messages: {}",
         String::from_utf8_lossy(&answer)
     );
     Ok(took)
 }
 
-/// The page that is being read.
+/// Collects the results of the query in flight.
 #[derive(Debug, Default)]
 struct Reader {
     messages: usize,
-    /// Answer to the query. It comes after the messages.
+    /// The IQ response, which follows the messages and completes the page.
     answer: Option<Vec<u8>>,
 }
 

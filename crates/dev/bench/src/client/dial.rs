@@ -1,4 +1,4 @@
-//! Outgoing connections from several local addresses.
+//! Opens outgoing connections from a range of source IP addresses.
 
 use super::target::Target;
 use mio::net::TcpStream;
@@ -6,7 +6,7 @@ use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// Opens connections, and chooses the local address of each.
+/// Opens connections, assigning loopback source addresses round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Connector {
     opened: u32,
@@ -35,7 +35,7 @@ impl Connector {
         }
         let number = self.opened % u32::from(sources);
         self.opened = self.opened.wrapping_add(1);
-        // 127.0.1.1 and onwards: 250 addresses in every network of 256.
+        // Start at 127.0.1.1 and use 250 addresses per /24.
         let first = u32::from(Ipv4Addr::new(127, 0, 1, 1));
         let address = first + (number / 250) * 256 + number % 250;
         Some(Ipv4Addr::from(address).into())

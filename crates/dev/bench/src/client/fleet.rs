@@ -1,4 +1,4 @@
-//! All client sessions of one scenario: logs them in, answers the server, and passes events to the scenario.
+//! Drives all client sessions in a scenario: logs them in, responds to server requests and dispatches their events.
 
 use super::dial::Connector;
 use super::session::{Goal, Session, Step};
@@ -14,36 +14,36 @@ use rustls_pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 
-/// Events of the sessions, handled by a scenario.
+/// Callbacks through which a scenario receives session events.
 pub trait Traffic {
-    /// The session of `account` has reached its goal.
+    /// Called when a session reaches its goal.
     fn ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers);
 
-    /// `account` has received a message.
+    /// Called for each message that `account` receives.
     fn message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    /// The server has acknowledged stanzas of `account`.
+    /// Called when the server acks stanzas sent by `account`.
     fn acknowledged(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    /// The session of `account` has ended; `reached` tells whether it had reached its goal.
+    /// Called when a session closes. `reached` is true if the session had reached its goal.
     fn ended(&mut self, account: usize, reached: bool);
 
-    /// `account` has received a presence.
+    /// Called for each presence stanza that `account` receives.
     fn presence(&mut self, _account: usize, _stanza: &[u8]) {}
 
-    /// `account` has received an answer or a request.
+    /// Called for each IQ request or response that `account` receives.
     fn iq(&mut self, _account: usize, _stanza: &[u8]) {}
 
-    /// The timer of the scenario has fired.
+    /// Called when the scenario's timer fires.
     fn tick(&mut self, _sessions: &mut Sessions, _out: &mut Writers) {}
 }
 
-/// Number of failed sessions, with the first error.
+/// Summary of session failures.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     /// Number of failed sessions.
     pub count: usize,
-    /// Error of the first one.
+    /// Error message from the first failure.
     pub first: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Failures {
     }
 }
 
-/// The sessions of one scenario.
+/// The set of client sessions that a scenario runs on.
 pub struct Fleet<'a, T> {
     target: &'a Target,
     keys: &'a mut KeyCache,
@@ -62,20 +62,20 @@ pub struct Fleet<'a, T> {
     name: ServerName<'static>,
     connector: Connector,
     sessions: Sessions,
-    /// Event handler of the scenario.
+    /// The scenario's event handler.
     pub traffic: T,
-    /// Latencies of resource binding.
+    /// Resource binding latencies.
     pub binds: Histogram,
     /// Number of sessions that have reached their goal.
     pub reached: usize,
-    /// Number of ended sessions, including failed ones.
+    /// Number of closed sessions, including failed ones.
     pub ended: usize,
     /// Failures so far.
     pub failures: Failures,
 }
 
 impl<'a, T: Traffic> Fleet<'a, T> {
-    /// Creates a fleet for accounts 0 to `accounts`, none of them connected.
+    /// Creates a fleet for accounts `0..accounts`, all initially disconnected.
     pub fn new(
         target: &'a Target,
         keys: &'a mut KeyCache,
@@ -98,14 +98,14 @@ impl<'a, T: Traffic> Fleet<'a, T> {
         })
     }
 
-    /// Starts a session.
+    /// Opens a connection for `account` and starts negotiating toward `goal`.
     pub fn begin(&mut self, hub: &mut Hub, account: usize, goal: Goal) -> io::Result<()> {
         let slot = hub.connect(self.connector.connect(self.target, account)?)?;
         self.sessions.insert(slot, Session::new(account, goal));
         Ok(())
     }
 
-    /// Runs an action of the scenario outside its events.
+    /// Runs `action` with access to the sessions from outside an event callback.
     pub fn run_action(&mut self, hub: &mut Hub, action: impl FnOnce(&mut T, &mut Sessions, &mut Writers)) {
         action(&mut self.traffic, &mut self.sessions, hub.writers());
     }
@@ -184,7 +184,7 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
         };
         let account = session.account;
         if !session.is_ready() {
-            // The presence of contacts comes before the answer to the last request of the login.
+            // Contacts' presence arrives before the response that completes the login.
             if item.starts_with(b"<presence") {
                 self.traffic.presence(account, item);
             }

@@ -1,7 +1,7 @@
 //! The load generator: thousands of XMPP clients on one thread.
 //!
-//! It shares the machine with the server that it measures, so it must be cheap. Stanzas are rendered in advance where
-//! possible, and received ones are parsed only where necessary.
+//! The generator shares a machine with the server under test, so it has to be cheap. It pre-renders outgoing stanzas
+//! where possible and parses incoming ones only as far as necessary.
 
 mod dial;
 mod fleet;

@@ -1,4 +1,4 @@
-//! One client session, from the stream header to available presence.
+//! Client-side stream negotiation, from the stream header to initial presence.
 
 use super::target::{Security, Target};
 use crate::scan;
@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// Goal of a session.
+/// The point in stream negotiation at which a session counts as ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// Register the account (XEP-0077), unless it exists.
@@ -23,7 +23,7 @@ pub enum Goal {
     },
 }
 
-/// Event that a session waits for.
+/// Negotiation state, named after the event that the session is waiting for.
 #[derive(Debug)]
 enum Stage {
     Connection,
@@ -33,7 +33,7 @@ enum Stage {
     Upgrade,
     Registered,
     Challenge(Exchange),
-    /// With the expected server signature.
+    /// Holds the expected SCRAM server signature.
     Success(String),
     Bound,
     Enabled,
@@ -41,22 +41,20 @@ enum Stage {
     Ready,
 }
 
-/// Result of handling a stanza.
+/// The action that the fleet must take after the session handles an event.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Wait for the next stanza.
     Wait,
-    /// Start TLS.
     Secure,
-    /// Start WebSocket frames.
+    /// Switch to WebSocket framing.
     Frame,
     /// The session has reached its goal.
     Reached,
-    /// The session has failed.
     Failed(String),
 }
 
-/// State of one session.
+/// Negotiation state machine for one client connection.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) account: usize,
@@ -65,9 +63,9 @@ pub(super) struct Session {
     is_secure: bool,
     is_authenticated: bool,
     bind_began: Option<Instant>,
-    /// Latency of resource binding, until the fleet takes it.
+    /// Resource binding latency, held until the fleet records it.
     pub(super) bind_took: Option<Duration>,
-    /// The session has sent its closing stream tag.
+    /// Whether we have sent the closing stream tag, so a disconnect is expected.
     pub(super) is_leaving: bool,
 }
 
@@ -90,12 +88,12 @@ impl Session {
         matches!(self.stage, Stage::Ready)
     }
 
-    /// Name of the present stage, for error messages.
+    /// Returns the name of the current stage, for error messages.
     pub(super) fn stage_name(&self) -> String {
         format!("{:?}", self.stage)
     }
 
-    /// Handles the established TCP connection.
+    /// Starts negotiation once the TCP connection is established.
     pub(super) fn connected(&mut self, target: &Target, outbox: &mut Vec<u8>) -> Step {
         if matches!(target.security, Security::Direct | Security::WebSocket) {
             self.stage = Stage::Handshake;
@@ -105,7 +103,7 @@ impl Session {
         Step::Wait
     }
 
-    /// Handles the end of the TLS handshake.
+    /// Continues negotiation once the TLS handshake completes.
     pub(super) fn secured(&mut self, target: &Target, outbox: &mut Vec<u8>) {
         self.is_secure = true;
         if target.security == Security::WebSocket {
@@ -115,7 +113,7 @@ impl Session {
         self.open(target, outbox);
     }
 
-    /// Opens the stream.
+    /// Sends the stream header.
     pub(super) fn open(&mut self, target: &Target, outbox: &mut Vec<u8>) {
         self.stage = Stage::Features;
         write_formatted(
@@ -128,7 +126,7 @@ impl Session {
         );
     }
 
-    /// Handles one item of the stream: a stanza or another element.
+    /// Advances the negotiation with one top-level stream element.
     pub(super) fn item(&mut self, item: &[u8], target: &Target, keys: &mut KeyCache, outbox: &mut Vec<u8>) -> Step {
         if item.starts_with(b"<stream:error") {
             return self.fail(item);
@@ -280,7 +278,7 @@ impl Session {
         }
         self.bind_took = self.bind_began.map(|began| began.elapsed());
         if target.accounts.count.is_some() {
-            // Before stream management, which does not count it then.
+            // Enable carbons before stream management so that this IQ is not counted.
             outbox.extend_from_slice(b"<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>");
         }
         match self.goal {
@@ -296,7 +294,7 @@ impl Session {
         }
     }
 
-    /// Sends presence and a roster request. The answer to the request shows that the presence was handled before.
+    /// Sends initial presence followed by a roster request, whose response confirms that the presence was processed.
     fn send_presence(&mut self, outbox: &mut Vec<u8>) -> Step {
         self.stage = Stage::Roster;
         outbox.extend_from_slice(b"<presence/><iq type='get' id='roster'><query xmlns='jabber:iq:roster'/></iq>");
@@ -304,7 +302,8 @@ impl Session {
     }
 }
 
-/// Requests a WebSocket for XMPP (RFC 7395 §3.1). The key is the example of RFC 6455 §1.3; nothing depends on it.
+/// Writes the WebSocket upgrade request (RFC 7395 §3.1). The key is irrelevant here, so we use the example from RFC
+/// 6455 §1.3.
 fn request_websocket(domain: &str, outbox: &mut Vec<u8>) {
     write_formatted(
         outbox,
@@ -320,18 +319,17 @@ fn is_answer(item: &[u8], id: &[u8]) -> bool {
     item.starts_with(b"<iq") && scan::attribute(item, b"id") == Some(id)
 }
 
-/// Decoded text of a SASL element.
+/// Decodes the Base64 payload of a SASL element.
 fn sasl_text(element: &[u8], name: &[u8]) -> Option<String> {
     String::from_utf8(STANDARD.decode(scan::text(element, name)?).ok()?).ok()
 }
 
 fn nonce() -> String {
     let mut random = [0; 18];
-    getrandom::fill(&mut random).expect("the system has randomness");
+    getrandom::fill(&mut random).expect("system RNG should be available");
     STANDARD.encode(random)
 }
 
-/// Writes formatted text to an outbox.
 fn write_formatted(outbox: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
-    outbox.write_fmt(text).expect("writing to a vector does not fail");
+    outbox.write_fmt(text).expect("writing to a Vec cannot fail");
 }

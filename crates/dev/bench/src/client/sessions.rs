@@ -1,33 +1,35 @@
-//! Table of all sessions: connection slots by account, and the state of stream management.
+//! The session table, which maps accounts to connection slots and tracks stream management state.
 
 use super::session::Session;
 use crate::scan;
 use crate::wire::Writers;
 
-/// Slot of an account that is not connected.
+/// Sentinel slot for a disconnected account.
 const NOT_CONNECTED: usize = usize::MAX;
 
-/// Counters of stream management (XEP-0198).
+/// Stream management counters (XEP-0198).
 #[derive(Clone, Copy, Debug, Default)]
 struct Acks {
     is_on: bool,
-    /// Stanzas received since it was enabled.
+    /// Stanzas received since stream management was enabled.
     handled: u32,
-    /// Stanzas sent since it was enabled.
+    /// Stanzas sent since stream management was enabled.
     sent: u32,
     /// Stanzas acknowledged by the server.
     acknowledged: u32,
-    /// Stanzas sent since the last acknowledgement request.
+    /// Stanzas sent since the last ack request.
     since_last_request: u32,
 }
 
-/// Sessions by slot, slots by account.
+/// All open sessions, addressable by connection slot or by account.
 #[derive(Debug)]
 pub struct Sessions {
     list: Vec<Option<Session>>,
+    /// Indexed by slot.
     acks: Vec<Acks>,
+    /// Connection slot for each account.
     slots: Vec<usize>,
-    /// Number of stanzas after which an acknowledgement is requested.
+    /// Number of stanzas between ack requests.
     ack_interval: u32,
 }
 
@@ -41,8 +43,9 @@ impl Sessions {
         }
     }
 
-    /// Sends a stanza as `account`, written by `write`, and requests an acknowledgement if it is time. Returns `false`
-    /// if the account is not connected.
+    /// Sends the stanza produced by `write` from `account`, followed by an ack request if one is due.
+    ///
+    /// Returns `false` if the account is not connected.
     pub fn send(&mut self, account: usize, out: &mut Writers, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         let slot = self.slots[account];
         if slot == NOT_CONNECTED {
@@ -62,7 +65,7 @@ impl Sessions {
         true
     }
 
-    /// Number of stanzas from `account` that the server has not acknowledged; 0 without stream management.
+    /// Returns the number of unacked stanzas sent by `account`, or 0 if stream management is disabled.
     #[must_use]
     pub fn unacknowledged(&self, account: usize) -> u32 {
         match self.slots[account] {
@@ -74,7 +77,7 @@ impl Sessions {
         }
     }
 
-    /// Requests an acknowledgement.
+    /// Sends an ack request if `account` is connected and uses stream management.
     pub fn request_ack(&mut self, account: usize, out: &mut Writers) {
         let slot = self.slots[account];
         if slot != NOT_CONNECTED && self.acks[slot].is_on {
@@ -83,7 +86,7 @@ impl Sessions {
         }
     }
 
-    /// Answers any request of the server, usually a ping, with an empty result.
+    /// Responds to any IQ request (usually a ping) with an empty result.
     pub(super) fn answer(&mut self, account: usize, iq: &[u8], out: &mut Writers) {
         if !matches!(scan::attribute(iq, b"type"), Some(b"get" | b"set")) {
             return;
@@ -96,7 +99,7 @@ impl Sessions {
         });
     }
 
-    /// Closes the stream of `account`.
+    /// Sends the closing stream tag for `account`.
     pub fn close(&mut self, account: usize, out: &mut Writers) {
         let slot = self.slots[account];
         if let Some(session) = self.get(slot) {
@@ -125,7 +128,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Starts counting. Two stanzas (presence and roster request) have been sent already.
+    /// Starts the stream management counters, accounting for the presence and roster request that were just sent.
     pub(super) fn enable(&mut self, slot: usize) {
         self.acks[slot] = Acks {
             is_on: true,
@@ -134,8 +137,9 @@ impl Sessions {
         };
     }
 
-    /// Counts a received stanza, or handles it if it belongs to stream management. Returns whether the server has
-    /// acknowledged stanzas.
+    /// Updates the stream management state for a received element and responds to `<r/>`.
+    ///
+    /// Returns whether the element was an ack from the server.
     pub(super) fn count(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> bool {
         let acks = &mut self.acks[slot];
         if !acks.is_on {

@@ -2,34 +2,34 @@
 
 use std::net::SocketAddr;
 
-/// Number of loopback addresses used as sources of connections.
+/// Default number of loopback source addresses.
 pub(crate) const SOURCES: u16 = 64;
 
-/// Encryption and protocol of a connection.
+/// Transport and TLS mode for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Security {
     /// No encryption.
     Plain,
-    /// RFC 6120 §5.
+    /// STARTTLS (RFC 6120 §5).
     Starttls,
-    /// XEP-0368: TLS from the first byte.
+    /// Direct TLS (XEP-0368).
     Direct,
-    /// RFC 7395: WebSocket over TLS, with the path `/ws`.
+    /// WebSocket over TLS at `/ws` (RFC 7395).
     #[value(name = "websocket")]
     WebSocket,
 }
 
-/// Account names and passwords, made from a number.
+/// Templates that derive login credentials from a session number.
 #[derive(Clone, Debug)]
 pub struct Accounts {
-    /// Pattern of user names; `{n}` is replaced by the number.
+    /// Username template, in which `{n}` is replaced with the account number.
     pub user: String,
-    /// Pattern of passwords; without `{n}` all accounts have the same password.
+    /// Password template. Without `{n}`, all accounts share one password.
     pub password: String,
-    /// Resource that all clients bind. Further devices of an account add a number to it.
+    /// Resource to bind. An account's additional devices append their number.
     pub resource: String,
-    /// Number of accounts, if each has several devices, which get copies of its messages (XEP-0280). Session `n` then
-    /// belongs to account `n % count`. `None`: each session has its own account.
+    /// Number of accounts in multi-device mode, where session `n` belongs to account `n % count` and enables carbons
+    /// (XEP-0280). If `None`, each session has its own account.
     pub count: Option<usize>,
 }
 
@@ -45,19 +45,19 @@ impl Default for Accounts {
 }
 
 impl Accounts {
-    /// The localpart of session `number`.
+    /// Returns the localpart for session `number`.
     #[must_use]
     pub fn user(&self, number: usize) -> String {
         self.user.replace("{n}", &self.account(number).to_string())
     }
 
-    /// The password of session `number`.
+    /// Returns the password for session `number`.
     #[must_use]
     pub fn password(&self, number: usize) -> String {
         self.password.replace("{n}", &self.account(number).to_string())
     }
 
-    /// The resource of session `number`.
+    /// Returns the resource for session `number`.
     #[must_use]
     pub fn resource(&self, number: usize) -> String {
         match self.count.map(|count| number / count) {
@@ -71,31 +71,32 @@ impl Accounts {
     }
 }
 
-/// Address of the server, and how to log in.
+/// Connection and login parameters for the server under test.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The XMPP domain.
     pub domain: String,
-    /// Addresses of the server, at least one; for [`Security::Direct`] those for direct TLS, for
-    /// [`Security::WebSocket`] those for HTTPS. A cluster has several addresses, and the accounts use them in turn.
+    /// Socket addresses to connect to, assigned to accounts round-robin. Must not be empty.
+    ///
+    /// These are the direct TLS listeners for [`Security::Direct`] and the HTTPS listeners for [`Security::WebSocket`].
     pub addresses: Vec<SocketAddr>,
-    /// Encryption of the connections.
+    /// Transport and TLS mode.
     pub security: Security,
-    /// Accounts that log in.
+    /// Credentials to log in with.
     pub accounts: Accounts,
-    /// Number of loopback addresses used as sources of connections. One address has only about 28,000 ports, and
-    /// servers limit connections per address.
+    /// Number of loopback source addresses. Several are needed because each has only about 28,000 ephemeral ports, and
+    /// servers limit connections per IP address.
     pub sources: u16,
 }
 
 impl Target {
-    /// Server address for account `number`.
+    /// Returns the socket address that account `number` connects to.
     #[must_use]
     pub fn address(&self, number: usize) -> SocketAddr {
         self.addresses[number % self.addresses.len()]
     }
 
-    /// The bare JID of account `number`.
+    /// Returns the bare JID of account `number`.
     #[must_use]
     pub fn bare_jid(&self, number: usize) -> String {
         format!("{}@{}", self.accounts.user(number), self.domain)

@@ -1,5 +1,5 @@
-//! TLS for the load generator. It accepts every certificate: checking them would cost CPU time and say nothing about
-//! the server.
+//! TLS configuration for the load generator. Certificates are not verified, since that would spend client CPU time
+//! without measuring anything about the server.
 
 #[path = "../../../testkit/src/insecure_tls/verifier.rs"]
 mod verifier;
@@ -11,7 +11,7 @@ use rustls::crypto::aws_lc_rs;
 use std::sync::Arc;
 use verifier::AcceptAnyCertificate;
 
-/// Client configuration without session resumption. It names the protocol (ALPN) that comes after the handshake.
+/// Builds a client configuration with session resumption disabled and the ALPN protocol that matches `security`.
 pub(super) fn config(security: Security) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = AcceptAnyCertificate {

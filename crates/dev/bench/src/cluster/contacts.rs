@@ -1,6 +1,6 @@
-//! Logins of accounts with many contacts, until each client knows which of them are online.
+//! Measures logins with large rosters, until every client has received presence from all of its online contacts.
 //!
-//! Accounts with successive numbers form groups, in which all are contacts of each other.
+//! Consecutively numbered accounts form groups whose members are all subscribed to each other.
 
 use super::servers::Servers;
 use crate::client::{Accounts, Fleet, Goal, Sessions, Traffic};
@@ -16,14 +16,14 @@ use anyhow::{Context as _, ensure};
 use std::time::{Duration, Instant};
 use storage::{HostId, ListQuota, NewAccount, NewAccountData, Options, RosterItem, Storage, Subscription};
 
-/// Start of the user names; their numbers follow.
+/// Username prefix, followed by the account number.
 const USER: &str = "contact";
-/// Accounts that are created in one transaction.
+/// Accounts created per transaction.
 const AT_ONCE: usize = 20;
-/// Presences count as lost if none has arrived for this time.
+/// Outstanding presence counts as lost after this long without progress.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
-/// Number of accounts that log in, and of the contacts of each.
+/// Workload size: the number of accounts that log in, and the roster size of each.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Contacts {
     pub(super) logins: usize,
@@ -31,7 +31,7 @@ pub(super) struct Contacts {
 }
 
 impl Contacts {
-    /// Logs all accounts in, a few at a time, and waits for the presence of their contacts.
+    /// Logs in all accounts, a few at a time, and waits for their contacts' presence.
     pub(super) fn run(self, servers: &mut Servers, keys: &mut KeyCache) -> anyhow::Result<Report> {
         let names = Accounts {
             user: format!("{USER}{{n}}"),
@@ -69,18 +69,17 @@ impl Contacts {
         })
     }
 
-    /// Number of accounts in a group.
     fn group(self) -> usize {
         self.contacts + 1
     }
 
-    /// Creates the accounts with their rosters, unless an earlier round has done it.
+    /// Creates the accounts and their rosters, unless an earlier round already did.
     fn prepare(self, servers: &mut Servers, names: &Accounts) -> anyhow::Result<()> {
         servers.running()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
             let storage = Storage::open(&Options::new(servers.database())).await?;
-            let host = storage.hosts().find(DOMAIN).await?.context("the host is missing")?;
+            let host = storage.hosts().find(DOMAIN).await?.context("host not found")?;
             if storage.accounts().find(host, &names.user(0)).await?.is_none() {
                 self.create(&storage, host, names).await?;
             }
@@ -89,11 +88,11 @@ impl Contacts {
     }
 
     async fn create(self, storage: &Storage, host: HostId, names: &Accounts) -> anyhow::Result<()> {
-        // All accounts have one password, and so the keys of an account that exists.
+        // All accounts share one password, so reuse the SCRAM credentials of an existing account.
         let known = storage.accounts().find(host, &Accounts::default().user(0)).await?;
-        let known = known.context("an account is missing")?;
+        let known = known.context("template account not found")?;
         let credentials = storage.accounts().credentials(known.id).await?;
-        let credentials = credentials.context("an account has no keys")?;
+        let credentials = credentials.context("template account has no credentials")?;
         let numbers: Vec<usize> = (0..self.logins.next_multiple_of(self.group())).collect();
         for some in numbers.chunks(AT_ONCE) {
             let users: Vec<String> = some.iter().map(|number| names.user(*number)).collect();
@@ -122,7 +121,7 @@ impl Contacts {
         }
     }
 
-    /// The other accounts in the group.
+    /// Builds a roster containing every other account in the same group.
     fn roster(self, names: &Accounts, number: usize) -> Vec<RosterItem> {
         let first = number - number % self.group();
         let others = (first..first + self.group()).filter(|other| *other != number);
@@ -136,7 +135,7 @@ impl Contacts {
     }
 }
 
-/// Waits until all presences have arrived or count as lost.
+/// Waits until all expected presence has arrived or progress stalls.
 fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, Presences>) -> anyhow::Result<()> {
     let mut last_progress = Instant::now();
     let mut missing = fleet.traffic.missing();
@@ -151,15 +150,15 @@ fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, Presences>) -> anyhow
     Ok(())
 }
 
-/// Presences that the clients have received.
+/// Tracks which presence stanzas each client has received.
 #[derive(Debug)]
 struct Presences {
-    /// For each client: the contacts in its group who are online.
+    /// Per client, which members of its group have been seen online.
     online: Vec<Vec<bool>>,
-    /// For each client: number of contacts whose presence is missing.
+    /// Per client, the number of contacts whose presence is still outstanding.
     missing: Vec<usize>,
     began: Instant,
-    /// Times from the first login until a client has the presence of all its contacts.
+    /// Time from the first login until each client has presence from all of its contacts.
     latency: Histogram,
 }
 
@@ -196,7 +195,7 @@ impl Traffic for Presences {
         };
         let online = &mut self.online[account];
         let place = contact % online.len();
-        // A presence comes twice if both clients log in at the same time.
+        // Presence is delivered twice if both clients log in concurrently.
         if std::mem::replace(&mut online[place], true) {
             return;
         }
@@ -207,7 +206,7 @@ impl Traffic for Presences {
     }
 }
 
-/// Number in the user name of a JID.
+/// Extracts the account number from a JID's localpart.
 fn number(jid: &[u8]) -> Option<usize> {
     let (user, _) = std::str::from_utf8(jid).ok()?.split_once('@')?;
     user.strip_prefix(USER)?.parse().ok()

@@ -1,4 +1,4 @@
-//! Memory that one session costs on the other nodes of a cluster.
+//! Measures how much memory a session's directory entry takes on a peer.
 
 use super::servers::Servers;
 use crate::client::{Fleet, Goal};
@@ -12,15 +12,14 @@ use std::time::Duration;
 
 /// Number of memory samples while sessions log in.
 const SAMPLES: usize = 20;
-/// Delay until all nodes know the last sessions.
+/// Time allowed for new sessions to replicate to all nodes.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// Sessions log in at the first server. Meanwhile the memory of the last server is sampled.
+/// Logs sessions in to the first node while sampling the last node's memory usage.
 ///
-/// The first half of the sessions is not measured, because it uses memory that the server has allocated before. From
-/// time to time a server trims its log of changes, which frees as much memory as thousands of entries use, so only the
-/// steps with growth count. The servers are freshly started, because memory that a process has once allocated says
-/// nothing later.
+/// Previously allocated memory would hide the growth, so the nodes are restarted and the first half of the sessions is
+/// not measured. Intervals in which memory shrinks are skipped, because Raft log compaction occasionally frees as much
+/// as thousands of entries use.
 pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
     let last = servers.count() - 1;
     let running = servers.restarted()?;
@@ -35,7 +34,7 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
     for count in (sessions / 2..=sessions).step_by(step) {
         log_in_all(&mut hub, &mut fleet, count, goal)?;
         run_for(&mut hub, &mut fleet, SETTLE)?;
-        samples.push(server.resident()?.context("cannot read the server's memory")?);
+        samples.push(server.resident()?.context("failed to read the node's memory usage")?);
     }
     close_all(&mut hub, &mut fleet, sessions)?;
     let (steps, bytes) = grown(&samples);
@@ -47,7 +46,7 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
     })
 }
 
-/// Number of steps between samples in which the memory has grown, and the sum of that growth.
+/// Returns the number of sample intervals in which memory did not shrink, and their total growth.
 fn grown(samples: &[u64]) -> (usize, u64) {
     let steps = samples.windows(2).filter_map(|two| two[1].checked_sub(two[0]));
     steps.fold((0, 0), |(count, sum), step| (count + 1, sum + step))

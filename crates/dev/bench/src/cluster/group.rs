@@ -1,5 +1,4 @@
-//! Benchmark of the cluster's replicated log alone: nodes in this process, without clients, enter and remove session
-//! entries.
+//! Benchmarks the Raft log in isolation, using in-process nodes that insert and remove session entries.
 
 use crate::histogram::Histogram;
 use crate::process::own_cpu;
@@ -19,7 +18,7 @@ use std::time::{Duration, Instant};
 use storage::Storage;
 use tokio::sync::watch;
 
-/// Bytes of an entry's value. With its full JID, a real session entry has about 150 bytes.
+/// Value size in bytes. Together with the full JID as key, this matches a real session entry of about 150 bytes.
 const VALUE_LENGTH: usize = 110;
 /// Timeout for the nodes to form a cluster.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,8 +28,9 @@ const WARM_UP: f64 = 0.2;
 /// Timeout for a node to leave the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Each node alternately enters and removes session entries, with `in_flight` workers. Each step is one change of the
-/// log; the next one starts when the change has been applied on that node.
+/// Runs `in_flight` workers per node, each alternately inserting and removing a session entry.
+///
+/// A worker proposes its next change only after the previous one has been applied locally.
 pub(super) fn run(nodes: usize, in_flight: usize, seconds: f64) -> anyhow::Result<Report> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build()?;
@@ -44,7 +44,7 @@ pub(super) fn run(nodes: usize, in_flight: usize, seconds: f64) -> anyhow::Resul
     report
 }
 
-/// A running cluster of nodes, or a single node.
+/// An in-process Raft group of one or more nodes.
 struct Group {
     nodes: Vec<Node>,
     settings: watch::Sender<Settings>,
@@ -103,7 +103,7 @@ impl Group {
         };
         let end = Instant::now() + TIMEOUT;
         while !self.nodes.iter().all(is_in) {
-            ensure!(Instant::now() < end, "the nodes did not become a group");
+            ensure!(Instant::now() < end, "timed out waiting for the cluster to form");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -126,7 +126,7 @@ impl Group {
         })
     }
 
-    /// Makes changes for `how_long`; returns their latencies from the proposal until they are applied.
+    /// Runs the workers for `how_long` and returns the propose-to-apply latencies.
     async fn change(&self, in_flight: usize, how_long: Duration) -> anyhow::Result<Histogram> {
         let end = Instant::now() + how_long;
         let each = |(number, node): (usize, &Node)| {
@@ -168,7 +168,7 @@ fn options(number: usize) -> Options {
     }
 }
 
-/// Enters and removes the same session entry until `end`.
+/// Repeatedly inserts and removes one session entry until `end`.
 async fn enter_and_remove(sessions: Entries<String, Bytes>, key: String, end: Instant) -> anyhow::Result<Histogram> {
     let value = Bytes::from(vec![b'.'; VALUE_LENGTH]);
     let mut latency = Histogram::default();
@@ -189,11 +189,11 @@ async fn enter_and_remove(sessions: Entries<String, Bytes>, key: String, end: In
 fn ensure_done(written: &WriteResult<Bytes>) -> anyhow::Result<()> {
     match written {
         WriteResult::Done => Ok(()),
-        other => bail!("a change was refused: {other:?}"),
+        other => bail!("change rejected: {other:?}"),
     }
 }
 
-/// A [`ClusterHandler`] without clients: ignores all events.
+/// A [`ClusterHandler`] that ignores all events.
 struct NoClients;
 
 impl ClusterHandler for NoClients {

@@ -1,4 +1,4 @@
-//! `bench growth`: the cost of the same work on clusters of different sizes, for the nodes and for their database.
+//! `bench growth`: measures how node and database costs scale with cluster size under a fixed workload.
 
 use super::servers::Servers;
 use crate::client::Security;
@@ -17,60 +17,59 @@ use std::path::PathBuf;
 
 /// Explanations printed below the table.
 const NOTES: &str = "\
-Figures are CPU time in µs, unless the row names another unit. '1' is a server on PostgreSQL without clustering. The
-nodes, PostgreSQL and the load generator share this machine, so rates and latencies would say little.
+Values are CPU time in µs unless the row states another unit. '1' is a standalone node on PostgreSQL. Throughput and
+latency are omitted because the nodes, PostgreSQL and the load generator compete for one machine.
 ";
-/// Logins at the same time, as when many clients come back.
+/// Concurrent logins, modeling a reconnect storm.
 const LOGINS_IN_FLIGHT: usize = 64;
-/// Messages that each client has on their way in the saturated chat.
+/// Per-client send window in the saturated chat workload.
 const MESSAGES_IN_FLIGHT: u32 = 8;
-/// People in the room.
 const OCCUPANTS: usize = 120;
 
-/// Options of `bench growth`.
+/// Arguments for `bench growth`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Growth {
-    /// The server's program. Default: `hearth` in the directory of this program.
+    /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
-    /// Sizes of the clusters.
+    /// Cluster sizes to measure.
     #[arg(long, value_delimiter = ',', default_value = "1,3,6,12")]
     nodes: Vec<usize>,
     /// Duration of each measurement in seconds.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Number of accounts that log in, and of those that chat.
+    /// Number of accounts in the login and chat workloads.
     #[arg(long, default_value_t = 500)]
     accounts: usize,
-    /// Number of sessions whose memory is measured.
+    /// Number of idle sessions for the memory measurement.
     #[arg(long, default_value_t = 6_000)]
     idle: usize,
-    /// Measure only work whose first row contains this text.
+    /// Run only workloads whose first row label contains this string.
     #[arg(long)]
     only: Vec<String>,
 }
 
-/// Name of a row, and the way to its figure.
+/// A row label and the function that extracts its value from a report.
 type Figure = (&'static str, fn(&Report) -> Option<f64>);
 
-/// A workload, with its rows in the table.
+/// A scenario and the table rows it produces.
 struct Work {
     scenario: Scenario,
     security: Security,
     figures: Vec<Figure>,
 }
 
-const DATABASE: Figure = ("the same: database", |report| report.micros_each(report.database_cpu));
-const BUSIEST: Figure = ("the same: the busiest node alone", |report| {
+const DATABASE: Figure = ("same workload: database", |report| report.micros_each(report.database_cpu));
+const BUSIEST: Figure = ("same workload: busiest node", |report| {
     report.micros_each(report.busiest_cpu)
 });
 
 impl Growth {
-    /// Measures each size on a new database, and prints the table.
+    /// Measures each cluster size on a fresh database and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(
             self.nodes.iter().all(|count| *count > 0),
-            "a cluster has one server at least"
+            "cluster sizes must be at least 1"
         );
         descriptors::require_room(self.idle.max(2 * self.accounts))?;
         let mut works = self.works();
@@ -78,7 +77,7 @@ impl Growth {
         let columns = self.nodes.iter().map(|count| self.measure(*count, &works));
         let columns = columns.collect::<anyhow::Result<Vec<_>>>()?;
         let counts: String = self.nodes.iter().map(|count| format!(" {count} |")).collect();
-        println!("| work |{counts}\n|---|{}", "--:|".repeat(self.nodes.len()));
+        println!("| workload |{counts}\n|---|{}", "--:|".repeat(self.nodes.len()));
         for (number, work) in works.iter().enumerate() {
             for (name, figure) in &work.figures {
                 let cells: String = columns.iter().map(|reports| cell(figure(&reports[number]))).collect();
@@ -89,7 +88,7 @@ impl Growth {
         Ok(())
     }
 
-    /// The idle ones come first: memory that a process has once allocated says nothing later.
+    /// Returns the workloads, idle ones first so that earlier allocations cannot skew the memory measurement.
     fn works(&self) -> Vec<Work> {
         let (seconds, warm_up) = (self.seconds, self.seconds.min(2.0));
         let idle = |sessions| {
@@ -140,13 +139,13 @@ impl Growth {
             work(
                 idle(1),
                 Security::Plain,
-                vec![("an empty cluster, % of one core", percent)],
+                vec![("idle cluster, % of one core", percent)],
             ),
             work(
                 idle(self.idle),
                 Security::Plain,
                 vec![(
-                    "memory of all nodes for each idle session, without TLS, bytes",
+                    "memory per idle session across all nodes (no TLS), bytes",
                     Report::bytes_each,
                 )],
             ),
@@ -165,14 +164,14 @@ impl Growth {
             work(
                 Scenario::Chat(paced),
                 Security::Direct,
-                vec![("chat at 1,000 a second: nodes", Report::cpu_each), DATABASE],
+                vec![("chat at 1,000/s: nodes", Report::cpu_each), DATABASE],
             ),
             work(
                 Scenario::Chat(chat),
                 Security::Direct,
                 vec![
                     (
-                        "chat, saturated (TLS, acknowledgements, carbons, both archives): nodes",
+                        "chat, saturated (TLS, acks, carbons, both archives): nodes",
                         Report::cpu_each,
                     ),
                     DATABASE,
@@ -181,7 +180,7 @@ impl Growth {
             work(
                 Scenario::Room(room),
                 Security::Direct,
-                vec![("room of 120, for each delivery: nodes", Report::cpu_each)],
+                vec![("room with 120 occupants, per delivery: nodes", Report::cpu_each)],
             ),
         ]
     }
@@ -201,7 +200,7 @@ impl Growth {
         let run = |work: &Work| {
             let name = format!("{count} nodes: {}", work.figures[0].0);
             eprintln!("{name}");
-            // PostgreSQL does that by itself only after a minute. Until then it keeps plans for empty tables.
+            // Autovacuum takes a minute to update statistics, and until then PostgreSQL plans for empty tables.
             postgres.analyze()?;
             let target = &running.target_with(&all, work.security);
             let report = work.scenario.run(&mut RunContext {

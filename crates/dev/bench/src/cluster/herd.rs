@@ -1,4 +1,4 @@
-//! Kills a server. All its clients come back at once, while other people chat.
+//! Thundering herd: kills a node so that all of its clients reconnect simultaneously while other users chat.
 
 use super::servers::Servers;
 use crate::client::{Accounts, Fleet, Goal, Sessions, Target, Traffic};
@@ -13,26 +13,27 @@ use std::collections::VecDeque;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// People who chat, and their messages per second.
+/// Number of users in the background chat.
 const TALKERS: usize = 100;
+/// Background chat messages per second.
 const RATE: u32 = 200;
-/// Time for them to log in and to begin.
+/// Head start that lets the background chat log in and get going.
 const LEAD: Duration = Duration::from_secs(5);
-/// Pause of a client that was refused.
+/// Delay before a disconnected client retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Logins per second that the chat's duration is enough for.
+/// Slowest expected reconnect rate in logins per second, which determines how long the background chat runs.
 const SLOWEST_RATE: f64 = 300.0;
-/// Timeout for all clients.
+/// Time limit for all clients to reconnect.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const AVAILABLE: Goal = Goal::Available {
     stream_management: true,
 };
 
-/// Clients that try until they are in.
+/// Clients that keep retrying until they are logged in.
 #[derive(Default)]
 struct Herd {
     online: usize,
-    /// Clients that have lost their connection, with the time.
+    /// Disconnect time and account of each client that is waiting to retry.
     refused: VecDeque<(Instant, usize)>,
 }
 
@@ -47,7 +48,7 @@ impl Traffic for Herd {
     }
 }
 
-/// Returns the report of the chat, with the time until the last client was back. Fails if a message is lost.
+/// Returns the background chat's report, with the total reconnect time added. Fails if any message is lost.
 pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
     let talkers = Accounts {
         user: "talker{n}".to_owned(),
@@ -80,13 +81,13 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
     come_back(&mut hub, &mut fleet, sessions)?;
     let back = killed.elapsed();
     eprintln!(
-        "all are back after {back:.1?}; {} attempts have failed",
+        "all clients reconnected in {back:.1?}, with {} failed attempts",
         fleet.failures.count
     );
-    let report = chat.join().map_err(|_| anyhow!("the chat panicked"))??;
+    let report = chat.join().map_err(|_| anyhow!("chat thread panicked"))??;
     let deliveries = report.deliveries.unwrap_or_default();
     let is_whole = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed == 0;
-    ensure!(is_whole, "the others have noticed: {report}");
+    ensure!(is_whole, "background chat was disrupted: {report}");
     Ok(Report {
         back: Some(back),
         ..report
@@ -119,7 +120,7 @@ fn come_back(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> any
         let (online, first) = (fleet.traffic.online, &fleet.failures.first);
         ensure!(
             began.elapsed() < TIMEOUT,
-            "only {online} clients are back; the first failure: {first:?}"
+            "only {online} clients reconnected; first failure: {first:?}"
         );
         hub.round(fleet, Some(Duration::from_millis(10)))?;
         while let Some((_, account)) = fleet

@@ -1,4 +1,4 @@
-//! Kills a server, and measures how long the others still list its sessions.
+//! Kills a node and measures how long its peers take to clean up its sessions.
 
 use super::servers::{Running, Servers};
 use super::watch::Watchers;
@@ -14,19 +14,21 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Polling interval of the survivors' directories.
+/// Interval for polling the survivors' session directories.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Delay before the kill, so that all earlier presences have arrived.
+/// Delay before the kill, to let in-flight presence arrive.
 const SETTLE: Duration = Duration::from_millis(500);
-/// Timeout until all sessions of the killed server are gone.
+/// Time limit for removing the killed node's sessions.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const AVAILABLE: Goal = Goal::Available {
     stream_management: false,
 };
 
-/// Each account has one session on the server that is killed, and one on another server. The second one gets the
-/// presence of the first, so it sees its end. Also, the session directories of all survivors are polled.
+/// Measures session cleanup both as clients see it and by polling the survivors' session directories.
+///
+/// Each account has one session on the victim and one on a survivor, which waits for the first session's unavailable
+/// presence.
 pub(super) fn run(
     servers: &mut Servers,
     sessions: usize,
@@ -40,7 +42,7 @@ pub(super) fn run(
     let mut victim_hub = Hub::new()?;
     let mut victim_fleet = Fleet::new(&victim_target, &mut *keys, sessions, 1, NoTraffic)?;
     log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
-    // These connections are no longer handled: idle clients have nothing to send.
+    // Idle clients send nothing, so their connections can stay open without being driven.
     drop(victim_fleet);
 
     let survivors_target = watching(running.target_at(&survivors));
@@ -61,12 +63,12 @@ pub(super) fn run(
     let left = fleet.traffic.left;
     ensure!(
         left == 0,
-        "{left} clients did not get the unavailable presence of a lost session"
+        "{left} clients did not receive unavailable presence for their lost session"
     );
     Ok(report(&fleet.traffic, killed, directories_clean, sessions))
 }
 
-/// Chooses the server to kill; returns it and the survivors.
+/// Returns the index of the node to kill and the indices of the survivors.
 fn choose(running: &Running, count: usize, is_senior: bool) -> anyhow::Result<(usize, Vec<usize>)> {
     let senior = running.senior()?;
     let victim = if is_senior { senior } else { (senior + 1) % count };
@@ -78,7 +80,7 @@ fn watching(mut target: Target) -> Target {
     target
 }
 
-/// Polls the directory of every survivor, each in its own thread, until only `expected` sessions are left.
+/// Spawns a thread per survivor that polls its session directory until `expected` sessions remain.
 fn poll_all(
     running: &Running,
     survivors: &[usize],
@@ -96,7 +98,7 @@ fn poll_until(control: &mut Control, expected: u64) -> anyhow::Result<Instant> {
     while control.sessions()? != Some(expected) {
         ensure!(
             Instant::now() < end,
-            "a directory still has sessions of the killed server"
+            "session directory still lists sessions from the killed node"
         );
         thread::sleep(POLL_INTERVAL);
     }
@@ -106,10 +108,10 @@ fn poll_until(control: &mut Control, expected: u64) -> anyhow::Result<Instant> {
 fn last(directories: Vec<JoinHandle<anyhow::Result<Instant>>>) -> anyhow::Result<Instant> {
     let ended = directories.into_iter().map(|directory| {
         let ended = directory.join();
-        ended.map_err(|_| anyhow!("the thread that polls a directory panicked"))?
+        ended.map_err(|_| anyhow!("directory polling thread panicked"))?
     });
     let ended = ended.collect::<anyhow::Result<Vec<_>>>()?;
-    ended.into_iter().max().context("nobody survived")
+    ended.into_iter().max().context("no surviving nodes")
 }
 
 fn report(watchers: &Watchers, killed: Instant, directories_clean: Duration, sessions: usize) -> Report {

@@ -1,4 +1,4 @@
-//! `bench cluster`: one standalone server and a cluster under the same load, to measure the cost of clustering. Both
+//! `bench cluster`: measures clustering overhead by running the same load against a standalone node and a cluster. Both
 //! use the same PostgreSQL server.
 
 mod contacts;
@@ -25,73 +25,74 @@ use std::path::PathBuf;
 
 /// Explanations printed below the table.
 const NOTES: &str = "\
-'one alone' has clustering off. The nodes use another database on the same PostgreSQL, whose CPU time is not counted.
-chat: the clients of a pair use different nodes, or the same node where the name says 'within nodes'. CPU time is the
-  sum of all nodes; 'without idle CPU' subtracts what idle nodes use.
-rooms: the people in each room use all nodes, and write in turn. A message counts once for everybody who gets it, and
-  one at a time is on its way. 'last recipient' is the time until everybody has a message; 'one join' and 'one leave'
-  are the times until the room confirms it.
-login: binding adds a session to the log, and its end removes it; 'bind' is the time from the request to its result.
-log: nodes in this process, without clients, each adding and removing entries of 150 bytes. Latency is the time from the
-  proposal of a change until it is applied. 'one alone' is a cluster of one node.
-directory: memory growth of the last node while the second half of the sessions logs in at the first node.
-logins with contacts: accounts log in as fast as possible. 'last one' is the time until all clients have the presence of
-  each contact who is online, 'lost' the number of presences that never came.
-kill -9: 'directories' is the time until no survivor lists a session of the killed node, polled every 10 ms over the
-  control socket; 'last one' is the time until every client on a survivor has got the unavailable presence of its
-  account's lost session; p50 is of those clients.
-come back: the senior is killed, and its clients connect to the others at once. 'all back' is the time until the last one is
-    online. The other figures are of 100 people who chat meanwhile.
+'standalone' has clustering disabled. The cluster uses a separate database on the same PostgreSQL server. CPU time
+  excludes PostgreSQL.
+chat: the two clients in a pair connect to different nodes, except in 'within nodes'. CPU time is summed over all nodes;
+  'minus idle' subtracts their idle CPU usage.
+rooms: occupants are spread over all nodes and take turns sending, with one message in flight. Each delivery counts as
+  one operation. 'last recipient' is the time until every occupant has the message; 'join' and 'leave' are the times
+  until the room confirms the request.
+login: binding adds a session to the Raft log and disconnecting removes it. 'bind' is the request's round-trip time.
+log: in-process nodes without clients add and remove 150-byte entries. Latency runs from proposing a change to applying
+  it. Here, 'standalone' is a single-node cluster.
+directory: memory growth on the last node while the second half of the sessions log in to the first node.
+logins with contacts: accounts log in as fast as possible. 'max latency' is the time until every client has presence
+  from all of its online contacts; 'lost' counts presence stanzas that never arrived.
+kill -9: 'session cleanup' is the time until no surviving node lists a session from the killed node, polled every 10 ms
+  over the control socket. Latency is the time until a client on a surviving node receives unavailable presence for its
+  account's lost session.
+reconnect: the leader is killed and all of its clients immediately reconnect to the other nodes. 'all reconnected' is
+  the time until the last one is online. The other rows describe 100 users who keep chatting throughout.
 ";
 
-/// Number of servers without clustering.
+/// Node count of a standalone deployment.
 const ALONE: usize = 1;
 
-/// Options of `bench cluster`.
+/// Arguments for `bench cluster`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Cluster {
-    /// The server's program. Default: `hearth` in the directory of this program.
+    /// Path to the server binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
-    /// Number of servers in the cluster.
+    /// Number of nodes in the cluster.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Repetitions of each part; the table shows the median.
+    /// Number of times to run each case. The table shows the median.
     #[arg(long, default_value_t = 1)]
     rounds: usize,
     /// Duration of each measurement in seconds.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Number of chatting sessions, in pairs.
+    /// Number of chat sessions, which are grouped into pairs.
     #[arg(long, default_value_t = 1_000)]
     sessions: usize,
-    /// Messages per second, for the parts with a fixed rate.
+    /// Messages per second in the fixed-rate cases.
     #[arg(long, default_value_t = 1_000)]
     rate: u32,
-    /// Sessions for the memory measurement on a node that has none of its own.
+    /// Number of sessions used to measure session directory memory on a peer.
     #[arg(long, default_value_t = 10_000)]
     entries: usize,
-    /// Number of sessions on the server that is killed.
+    /// Number of sessions on the node that is killed.
     #[arg(long, default_value_t = 1_000)]
     ghosts: usize,
-    /// Number of clients of a killed server that come back at once.
+    /// Number of clients that reconnect simultaneously after their node is killed.
     #[arg(long, default_value_t = 5_000)]
     herd: usize,
-    /// Number of accounts with many contacts that log in.
+    /// Number of accounts that log in with a large roster.
     #[arg(long, default_value_t = 500)]
     logins: usize,
-    /// Number of contacts of each of them.
+    /// Number of contacts in each large roster.
     #[arg(long, default_value_t = 1_000)]
     contacts: usize,
-    /// Run only parts whose name contains this text.
+    /// Run only cases whose name contains this string.
     #[arg(long)]
     only: Vec<String>,
 }
 
 impl Cluster {
-    /// Runs every part, first on the standalone server and then on the cluster, and prints the table.
+    /// Runs each case on the standalone node and then on the cluster, and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
-        ensure!(self.nodes >= 2, "a cluster has two servers at least");
+        ensure!(self.nodes >= 2, "--nodes must be at least 2");
         let most = self
             .sessions
             .max(self.entries)

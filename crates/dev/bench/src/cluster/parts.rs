@@ -1,4 +1,4 @@
-//! Parts of `bench cluster`: workloads and the figures to report.
+//! The cases that `bench cluster` runs, each with a workload and the metrics to report.
 
 use super::contacts::Contacts;
 use super::servers::Servers;
@@ -13,16 +13,16 @@ use crate::scenario::room::Room;
 use crate::scenario::{RunContext, Scenario};
 use crate::scram::client::KeyCache;
 
-/// Number of accounts that log in one after another.
+/// Number of accounts that the login case cycles through.
 pub(super) const LOGIN_ACCOUNTS: usize = 100;
-/// Maximum number of people in a chat room, if there are several.
+/// Maximum occupants per room in the multi-room case.
 const ROOM_OCCUPANTS: usize = 100;
-/// Concurrent changes of each node, for the saturated log.
+/// Concurrent proposals per node when saturating the Raft log.
 const IN_FLIGHT: usize = 64;
-/// Target: a message between two nodes costs at most this many times the CPU of a message on a single server.
+/// Target for the CPU cost of a cross-node message, relative to a message on a standalone node.
 const COST_RATIO_MAX: f64 = 2.0;
 
-/// One part of the benchmark.
+/// A named workload and the table rows it produces.
 pub(super) struct Part {
     pub(super) name: String,
     rows: Vec<Row>,
@@ -30,23 +30,23 @@ pub(super) struct Part {
 }
 
 enum Workload {
-    /// Clients spread over all servers.
+    /// Clients spread across all nodes.
     Clients(Scenario),
-    /// Clients spread over all servers, with the two of a pair on the same one.
+    /// Clients spread across all nodes, with both clients in a pair on the same node.
     Pairs(Scenario),
-    /// Changes of session entries by nodes in this process.
+    /// In-process nodes that insert and remove session entries.
     Log { in_flight: usize, seconds: f64 },
-    /// Memory on one node for sessions of another node.
+    /// Memory that a node uses for this many sessions on a peer.
     RemoteSessions(usize),
-    /// Clients with many contacts, spread over all servers.
+    /// Clients with large rosters, spread across all nodes.
     Contacts(Contacts),
-    /// A server is killed, and this number of its clients come back.
+    /// This many clients reconnecting after their node is killed.
     Herd(usize),
-    /// A server is killed.
+    /// Session cleanup after a node is killed.
     Killed { sessions: usize, is_senior: bool },
 }
 
-/// All parts with the requested sizes.
+/// Builds all cases, sized according to the command-line arguments.
 pub(super) fn all(sizes: &Cluster) -> Vec<Part> {
     let (seconds, ghosts) = (sizes.seconds, sizes.ghosts);
     let log = |in_flight| Workload::Log { in_flight, seconds };
@@ -64,10 +64,10 @@ pub(super) fn all(sizes: &Cluster) -> Vec<Part> {
         )
         .log(),
         with_contacts(sizes),
-        part(format!("kill -9 of a junior with {ghosts} sessions"), died(false)).killed(),
-        part(format!("kill -9 of the senior with {ghosts} sessions"), died(true)).killed(),
+        part(format!("kill -9 of a follower with {ghosts} sessions"), died(false)).killed(),
+        part(format!("kill -9 of the leader with {ghosts} sessions"), died(true)).killed(),
         part(
-            format!("{} clients of a killed node come back", sizes.herd),
+            format!("{} clients of a killed node reconnect", sizes.herd),
             Workload::Herd(sizes.herd),
         )
         .row(Measure::AllBack, Target::None)
@@ -76,7 +76,7 @@ pub(super) fn all(sizes: &Cluster) -> Vec<Part> {
     parts
 }
 
-/// Chat rooms whose people use all servers, and write in turn.
+/// Builds the room cases, in which occupants on all nodes take turns sending.
 fn rooms(sizes: &Cluster) -> [Part; 2] {
     let occupants = sizes.sessions.min(ROOM_OCCUPANTS);
     let several = Room {
@@ -94,14 +94,14 @@ fn rooms(sizes: &Cluster) -> [Part; 2] {
     };
     [
         clients(
-            format!("rooms of {occupants} people on all nodes, saturated, no-store"),
+            format!("rooms of {occupants} occupants on all nodes, saturated, no-store"),
             Scenario::Room(several),
         )
         .row(Measure::Cpu, Target::Times(COST_RATIO_MAX))
         .latency(),
         clients(
             format!(
-                "1 room of {} people on all nodes, without presences, saturated, no-store",
+                "1 room of {} occupants on all nodes, no presence broadcast, saturated, no-store",
                 sizes.sessions
             ),
             Scenario::Room(large),
@@ -144,12 +144,12 @@ fn with_clients(sizes: &Cluster) -> Vec<Part> {
     };
     vec![
         part(
-            format!("directory: {} sessions, in a node that has none of them", sizes.entries),
+            format!("directory: {} sessions, measured on a peer", sizes.entries),
             Workload::RemoteSessions(sizes.entries),
         )
         .row(Measure::Bytes, Target::None),
-        // Must come before the chat at a fixed rate, which subtracts its CPU time.
-        clients("idle: a session on each node", Scenario::Idle(idle(sizes.nodes)))
+        // Must directly precede the fixed-rate chat, which subtracts this case's CPU time.
+        clients("idle: one session per node", Scenario::Idle(idle(sizes.nodes)))
             .row(Measure::CpuPerSecond, Target::None),
         clients(
             format!("chat over TLS between nodes, acknowledged, {rate}/s, no-store"),
@@ -158,7 +158,7 @@ fn with_clients(sizes: &Cluster) -> Vec<Part> {
         .row(Measure::Cpu, Target::Times(COST_RATIO_MAX))
         .row(Measure::CpuWithoutIdle, Target::Times(COST_RATIO_MAX))
         .latency(),
-        // For comparison: the same number of servers on the machine, but no messages between them.
+        // Control case: the same number of nodes on the machine, but no cross-node messages.
         part(
             format!("chat over TLS within nodes, acknowledged, {rate}/s, no-store"),
             Workload::Pairs(Scenario::Chat(steady)),
@@ -166,7 +166,7 @@ fn with_clients(sizes: &Cluster) -> Vec<Part> {
         .row(Measure::Cpu, Target::None)
         .latency(),
         clients(
-            format!("chat over TLS between nodes, acknowledged, {rate}/s, kept"),
+            format!("chat over TLS between nodes, acknowledged, {rate}/s, stored"),
             Scenario::Chat(kept),
         )
         .row(Measure::Cpu, Target::Times(COST_RATIO_MAX))
@@ -235,7 +235,7 @@ impl Part {
         self.row(Measure::Gone, Target::None).row(Measure::Last, Target::None)
     }
 
-    /// Runs the measurement; `None` if this part does not apply to these servers.
+    /// Runs the case. Returns `None` if it needs a cluster and `servers` is a standalone node.
     pub(super) fn measure(&self, servers: &mut Servers, keys: &mut KeyCache) -> anyhow::Result<Option<Report>> {
         let is_standalone = servers.count() == ALONE;
         match &self.workload {
@@ -251,7 +251,7 @@ impl Part {
     }
 }
 
-/// Runs a scenario with clients on all servers: groups of `neighbours` accounts use the servers in turn.
+/// Runs a scenario across all nodes, assigning blocks of `neighbours` consecutive accounts round-robin.
 fn run_scenario(
     scenario: &Scenario,
     neighbours: usize,

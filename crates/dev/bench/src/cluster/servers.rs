@@ -1,4 +1,4 @@
-//! Servers that share a database: a cluster, or a single server.
+//! Manages Hearth processes that share a database, either as a cluster or as a standalone node.
 
 use crate::child::Child;
 use crate::client::{Security, Target};
@@ -9,15 +9,14 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Timeout for the servers to form a cluster.
+/// Timeout for the nodes to form a cluster or replicate sessions.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Polling interval of their status.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Encryption of client connections.
+/// Default TLS mode for client connections.
 const SECURITY: Security = Security::Direct;
 
-/// A group of servers, running or not.
+/// A set of configured nodes that are started on demand.
 pub(super) struct Servers {
     running: Option<Running>,
     setups: Rc<[ServerSetup]>,
@@ -25,7 +24,7 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Sets up servers with `accounts` accounts on an empty database.
+    /// Configures `count` nodes on an empty database and imports the given number of accounts.
     pub(super) fn build(program: &Path, count: usize, database: &str, accounts: usize) -> anyhow::Result<Self> {
         let setup = |number| ServerSetup::build(program, &format!("n{number}"), Some(database));
         let setups = (1..=count).map(setup).collect::<anyhow::Result<Rc<[_]>>>()?;
@@ -39,20 +38,19 @@ impl Servers {
         })
     }
 
-    /// The setup of the first server, for commands.
+    /// Returns the first node's setup, for running CLI commands.
     pub(super) fn first(&self) -> &ServerSetup {
         &self.setups[0]
     }
 
-    /// URL of the database.
     pub(super) fn database(&self) -> &str {
         &self.database
     }
 
-    /// Name of the table column.
+    /// Returns the column heading for the results table.
     pub(super) fn name(&self) -> String {
         match self.count() {
-            1 => "one alone".to_owned(),
+            1 => "standalone".to_owned(),
             count => format!("{count} nodes"),
         }
     }
@@ -61,13 +59,13 @@ impl Servers {
         self.setups.len()
     }
 
-    /// Returns the running servers; starts them if necessary.
+    /// Returns the running nodes, starting them if necessary.
     pub(super) fn running(&mut self) -> anyhow::Result<&Running> {
         let running = self.take()?;
         Ok(self.running.insert(running))
     }
 
-    /// Like `running`, but the caller owns the servers, which end when dropped.
+    /// Like `running`, but transfers ownership of the processes to the caller.
     pub(super) fn take(&mut self) -> anyhow::Result<Running> {
         match self.running.take() {
             Some(running) => Ok(running),
@@ -75,13 +73,12 @@ impl Servers {
         }
     }
 
-    /// Restarts the servers.
     pub(super) fn restarted(&mut self) -> anyhow::Result<&Running> {
         self.running = None;
         self.running()
     }
 
-    /// Starts the servers, and waits until they have formed a cluster if there are several.
+    /// Starts the nodes and, if there are several, waits for them to form a cluster.
     fn start(&self) -> anyhow::Result<Running> {
         let children = self
             .setups
@@ -103,25 +100,25 @@ impl Servers {
     }
 }
 
-/// Running servers. They are terminated on drop.
+/// Node processes, which are terminated on drop.
 pub(super) struct Running {
     setups: Rc<[ServerSetup]>,
     children: Vec<Child>,
 }
 
 impl Running {
-    /// Target with the addresses of these servers, which clients use in turn.
+    /// Returns a target that spreads clients round-robin across the given nodes.
     pub(super) fn target_at(&self, numbers: &[usize]) -> Target {
         self.target_with(numbers, SECURITY)
     }
 
-    /// Like `target_at`, with another encryption.
+    /// Like `target_at`, but with an explicit TLS mode.
     pub(super) fn target_with(&self, numbers: &[usize], security: Security) -> Target {
         let address = |number: &usize| self.setups[*number].address(security);
         target(numbers.iter().map(address).collect(), security)
     }
 
-    /// Processes of all servers.
+    /// Returns a handle for measuring the combined resource usage of all nodes.
     pub(super) fn processes(&self) -> Server {
         Server {
             pids: self.children.iter().map(Child::pid).collect(),
@@ -129,7 +126,7 @@ impl Running {
         }
     }
 
-    /// Process of one server.
+    /// Returns a handle for measuring one node's resource usage.
     pub(super) fn process(&self, number: usize) -> Server {
         Server {
             pids: vec![self.children[number].pid()],
@@ -141,7 +138,7 @@ impl Running {
         self.setups[number].control()
     }
 
-    /// Number of the senior node.
+    /// Returns the leader's index.
     pub(super) fn senior(&self) -> anyhow::Result<usize> {
         for number in 0..self.setups.len() {
             let status = self.control(number)?.status()?;
@@ -149,17 +146,17 @@ impl Running {
                 return Ok(number);
             }
         }
-        bail!("the cluster has no senior node")
+        bail!("cluster has no leader")
     }
 
-    /// Kills one server with SIGKILL.
+    /// Sends SIGKILL to one node.
     pub(super) fn kill(&mut self, number: usize) -> std::io::Result<()> {
         self.children[number].kill()
     }
 
-    /// Waits until the directory of each of these servers has this number of sessions.
+    /// Waits until each of the given nodes has exactly `sessions` entries in its session directory.
     pub(super) fn wait_for_sessions(&self, numbers: &[usize], sessions: u64) -> anyhow::Result<()> {
-        wait("know all sessions", || {
+        wait("replicate all sessions", || {
             let knows = |number: &usize| Ok(self.control(*number)?.sessions()? == Some(sessions));
             all(numbers, knows)
         })
@@ -168,7 +165,7 @@ impl Running {
     fn wait_until_together(&self) -> anyhow::Result<()> {
         let numbers: Vec<usize> = (0..self.setups.len()).collect();
         let count = numbers.len() as u64;
-        wait("become a cluster", || {
+        wait("form a cluster", || {
             let is_in = |number: &usize| {
                 let status = self.control(*number)?.status()?;
                 Ok(status.is_member && status.members == count && status.senior.is_some())
@@ -179,7 +176,7 @@ impl Running {
 }
 
 impl Drop for Running {
-    /// Sends SIGTERM to all servers before waiting for the first.
+    /// Signals all nodes up front so that they shut down in parallel.
     fn drop(&mut self) {
         for child in &mut self.children {
             child.terminate();
@@ -205,7 +202,7 @@ fn wait(what: &str, condition: impl Fn() -> anyhow::Result<bool>) -> anyhow::Res
         }
         if Instant::now() > end {
             so?;
-            bail!("the servers did not {what} within {} s", TIMEOUT.as_secs());
+            bail!("nodes did not {what} within {} s", TIMEOUT.as_secs());
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -1,17 +1,18 @@
-//! Clients that watch another session of their account, and record when it ends.
+//! Clients that record when another session on their account goes offline.
 
 use crate::client::{Sessions, Traffic};
 use crate::scan;
 use crate::wire::Writers;
 use std::time::Instant;
 
-/// Each account watches its session with another resource.
+/// Waits, for each account, for unavailable presence from a given resource.
 #[derive(Debug)]
 pub(super) struct Watchers {
-    /// End of the watched full JIDs: a slash and the resource.
+    /// The `/resource` suffix of the watched full JIDs.
     jid_suffix: Vec<u8>,
-    /// For each account: when its watched session was reported unavailable.
+    /// Per account, when the watched session was reported unavailable.
     gone: Vec<Option<Instant>>,
+    /// Number of watched sessions not yet reported unavailable.
     pub(super) left: usize,
 }
 
@@ -24,7 +25,6 @@ impl Watchers {
         }
     }
 
-    /// Times when the watched sessions were reported unavailable.
     pub(super) fn gone(&self) -> impl Iterator<Item = Instant> {
         self.gone.iter().copied().flatten()
     }

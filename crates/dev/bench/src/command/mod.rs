@@ -1,4 +1,4 @@
-//! The command line, with one module for each command.
+//! Command-line parsing and subcommand dispatch.
 
 mod relay;
 mod run;
@@ -9,11 +9,11 @@ use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
 use clap::{Parser, Subcommand};
 
-/// Benchmarks of XMPP servers.
+/// XMPP server benchmarks.
 #[derive(Debug, Parser)]
 #[command(
     name = "bench",
-    about = "Benchmarks of XMPP servers, compared with the minimum cost of the same work"
+    about = "Benchmark XMPP servers against a minimal-cost baseline"
 )]
 pub struct Command {
     #[command(subcommand)]
@@ -22,24 +22,24 @@ pub struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Subcommands {
-    /// Run the null relay: the minimum cost that servers are compared with.
+    /// Run the null relay, the baseline that servers are compared against.
     Relay(relay::Relay),
-    /// Put one server under load and print the results.
+    /// Run a load scenario against one server and print the results.
     Run(run::Run),
-    /// Compare the null relay, Hearth and other servers under the same load, in one table.
+    /// Compare the null relay, Hearth and third-party servers under the same load.
     Compare(Compare),
-    /// Compare one server and a cluster under the same load, in one table.
+    /// Compare a standalone node and a cluster under the same load.
     Cluster(Cluster),
-    /// Measure the cost of logins, chat and rooms on 1, 3, 6 and 12 nodes, in one table.
+    /// Measure the cost of logins, chat and rooms on 1, 3, 6 and 12 nodes.
     Growth(Growth),
-    /// Measure the cost of pages from a large archive.
+    /// Measure the cost of querying a large archive.
     Archive(Archive),
     #[command(hide = true)]
     Under(under::Under),
 }
 
 impl Command {
-    /// Runs the command.
+    /// Runs the selected subcommand.
     pub fn execute(self) -> anyhow::Result<()> {
         match self.command {
             Subcommands::Relay(relay) => relay.execute(),

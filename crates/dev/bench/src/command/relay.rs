@@ -1,31 +1,31 @@
-//! `bench relay`.
+//! `bench relay`: runs the null relay in the foreground.
 
 use crate::descriptors;
 use std::io::Write as _;
 use std::net::SocketAddr;
 
-/// Options of `bench relay`.
+/// Arguments for `bench relay`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Relay {
-    /// Address for plain connections and STARTTLS.
+    /// Socket address for plaintext and STARTTLS connections.
     #[arg(long, default_value = "127.0.0.1:5222")]
     listen: SocketAddr,
-    /// Address for direct TLS.
+    /// Socket address for direct TLS connections.
     #[arg(long, default_value = "127.0.0.1:5223")]
     tls_listen: SocketAddr,
-    /// The password of every user.
+    /// Password to accept for every user.
     #[arg(long, default_value = "bench")]
     password: String,
-    /// Maximum number of connections; the limit of open files is raised for them.
+    /// Expected maximum number of connections. The open file limit is raised to match.
     #[arg(long, default_value_t = 20_000)]
     connections: usize,
-    /// Start of the addresses for uploads (XEP-0363), on a server for HTTP.
+    /// Base URL of the HTTP server that handles uploads (XEP-0363).
     #[arg(long, default_value = "")]
     files: String,
 }
 
 impl Relay {
-    /// Prints both addresses, one per line, and serves until the process ends.
+    /// Prints the two listen addresses, one per line, then serves until the process is terminated.
     pub(super) fn execute(self) -> anyhow::Result<()> {
         descriptors::make_room(self.connections)?;
         let relay = crate::relay::Relay::bind(self.listen, self.tls_listen, &self.password)?;

@@ -1,4 +1,4 @@
-//! `bench run`.
+//! `bench run`: runs one scenario against a running server.
 
 use crate::client::{Accounts, Security, Target};
 use crate::descriptors;
@@ -9,12 +9,12 @@ use anyhow::{Context as _, ensure};
 use std::net::ToSocketAddrs as _;
 use std::process::Command;
 
-/// Options of `bench run`: one scenario against one server.
+/// Arguments for `bench run`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Run {
     #[command(subcommand)]
     scenario: Scenario,
-    /// The server's address.
+    /// The server's hostname or IP address.
     #[arg(long, global = true, default_value = "127.0.0.1")]
     host: String,
     /// The server's port.
@@ -23,25 +23,25 @@ pub(super) struct Run {
     /// The XMPP domain.
     #[arg(long, global = true, default_value = "localhost")]
     domain: String,
-    /// Encryption of the connections.
+    /// Transport and TLS mode.
     #[arg(long, global = true, value_enum, default_value = "starttls")]
     security: Security,
-    /// Process ID of the server; may be given more than once.
+    /// Server process ID, for measuring resource usage. May be repeated.
     #[arg(long, global = true)]
     pid: Vec<i32>,
-    /// Names of the accounts; `{n}` is a number from 0 on.
+    /// Username template; `{n}` is the account number, starting at 0.
     #[arg(long, global = true, default_value = "user{n}")]
     user: String,
-    /// Passwords of the accounts; may contain `{n}` too.
+    /// Password template; may also contain `{n}`.
     #[arg(long, global = true, default_value = "bench")]
     password: String,
-    /// Create the accounts by in-band registration (XEP-0077).
+    /// Create the accounts using in-band registration (XEP-0077).
     #[arg(long, global = true)]
     register: bool,
     /// Create each account with this shell command; {user}, {domain} and {password} are replaced.
     #[arg(long, global = true)]
     create_with: Option<String>,
-    /// Number of loopback addresses to connect from; 0 leaves the choice to the system.
+    /// Number of loopback source addresses; 0 lets the OS choose.
     #[arg(long, global = true, default_value_t = 64)]
     sources: u16,
 }
@@ -74,9 +74,9 @@ impl Run {
     fn target(&self) -> anyhow::Result<Target> {
         let address = (self.host.as_str(), self.port)
             .to_socket_addrs()
-            .with_context(|| format!("cannot find {}", self.host))?
+            .with_context(|| format!("failed to resolve {}", self.host))?
             .next()
-            .with_context(|| format!("{} has no address", self.host))?;
+            .with_context(|| format!("no IP address found for {}", self.host))?;
         Ok(Target {
             domain: self.domain.clone(),
             addresses: vec![address],

@@ -1,11 +1,11 @@
-//! `bench under`: internal command for starting child processes, see [`crate::child`].
+//! `bench under`: the internal launcher used by [`crate::child`].
 
 use std::ffi::OsString;
 
-/// Replace this process by another program, which ends when the parent ends.
+/// Exec a program so that it exits when the parent process does.
 #[derive(Debug, clap::Args)]
 pub(super) struct Under {
-    /// User that runs the program.
+    /// User to run the program as.
     #[arg(long)]
     user: Option<String>,
     /// The program and its arguments.

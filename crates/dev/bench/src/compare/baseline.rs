@@ -1,5 +1,6 @@
-//! The null relay in a separate process. For uploads and downloads, the baseline is nginx, and the relay only tells its
-//! address.
+//! The baseline candidate: the null relay, run as a separate process.
+//!
+//! For file transfers the baseline is nginx, and the relay only hands out upload URLs that point to it.
 
 use super::candidate::{Candidate, Started};
 use super::nginx::{self, Nginx};
@@ -13,7 +14,7 @@ use anyhow::Context as _;
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
-/// The candidate that all others are compared with.
+/// The candidate that all ratios are relative to.
 #[derive(Default)]
 pub(super) struct Baseline {
     nginx: Option<Nginx>,
@@ -40,12 +41,12 @@ impl Candidate for Baseline {
             command.arg("--files").arg(format!("http://{}", nginx.address));
         }
         let mut child = Child::start(&mut command)?;
-        let output = child.output().context("the output is piped")?;
+        let output = child.output().context("stdout should be piped")?;
         let mut lines = BufReader::new(output).lines();
         let mut address = || {
             lines
                 .next()
-                .context("the relay ended at once")?
+                .context("relay exited during startup")?
                 .map_err(anyhow::Error::from)
         };
         let (starttls, tls) = (address()?, address()?);

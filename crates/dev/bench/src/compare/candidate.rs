@@ -1,4 +1,4 @@
-//! Servers that take part in a comparison.
+//! The interface shared by all servers in a comparison.
 
 use super::trials::Trial;
 use crate::child::Child;
@@ -6,19 +6,19 @@ use crate::client::Target;
 use crate::process::Server;
 use crate::scram::client::KeyCache;
 
-/// A server that can be put under load.
+/// A server to benchmark.
 pub(super) trait Candidate {
-    /// Name of the table column.
+    /// Returns the column heading for the results table.
     fn name(&self) -> &str;
 
-    /// Starts the server for `trial`; `None` if the trial does not apply to it.
+    /// Starts the server for `trial`, or returns `None` if the server does not support that trial.
     fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<Started>>;
 }
 
-/// A server that is running.
+/// A running candidate.
 pub(super) struct Started {
     pub(super) target: Target,
     pub(super) server: Server,
-    /// Terminates the server on drop, if this program has started it.
+    /// Terminates the server on drop. `None` if the server is managed externally.
     pub(super) _child: Option<Child>,
 }

@@ -1,22 +1,21 @@
-//! Chat between accounts with two devices each. Both archives keep the messages.
+//! Chat trials with two devices per account, where each message is archived for both sender and recipient.
 
 use super::measure::{Measure, Target};
 use super::trials::{Database, Trial, trial};
 use crate::scenario::Scenario;
 use crate::scenario::chat::Chat;
 
-/// Accounts for saturated chat, and for chat at a fixed rate.
 const SATURATED_ACCOUNTS: usize = 200;
 const STEADY_ACCOUNTS: usize = 500;
 
-/// Trials in which the second devices of sender and recipient get a copy of each message (XEP-0280).
+/// Builds trials in which the sender's and recipient's second devices receive a carbon of each message (XEP-0280).
 pub(super) fn trials(seconds: f64) -> Vec<Trial> {
     let saturated = Chat {
         sessions: SATURATED_ACCOUNTS,
         seconds,
         sm: true,
         store: true,
-        // The other device of the recipient gets a copy only if the message was not sent to it, too.
+        // Address the full JID, or the recipient's second device would get the original instead of a carbon.
         full: true,
         carbons: true,
         ..Chat::default()

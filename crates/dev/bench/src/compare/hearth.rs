@@ -1,4 +1,4 @@
-//! Hearth, with one data directory for each database.
+//! The Hearth candidate, which keeps a separate data directory per database backend.
 
 use super::candidate::{Candidate, Started};
 use super::trials::{Database, Trial};
@@ -10,12 +10,11 @@ use crate::scenario::Scenario;
 use crate::scram::client::KeyCache;
 use std::path::PathBuf;
 
-/// Name of the table column.
+/// Column heading in the results table.
 pub(super) const NAME: &str = "hearth";
-/// Rooms for [`Database::SqliteWithRooms`].
+/// Number of rooms created for [`Database::SqliteWithRooms`].
 const IDLE_ROOMS: usize = 50_000;
 
-/// Hearth as a candidate.
 pub(super) struct Hearth {
     program: PathBuf,
     accounts: usize,
@@ -23,12 +22,12 @@ pub(super) struct Hearth {
     sqlite: Option<ServerSetup>,
     postgres: Option<ServerSetup>,
     sqlite_with_rooms: Option<ServerSetup>,
-    /// Private PostgreSQL server. Declared last, so that it ends after Hearth.
+    /// Declared last so that PostgreSQL shuts down after Hearth.
     private: Option<Postgres>,
 }
 
 impl Hearth {
-    /// Creates the candidate. The servers are set up for their first trial.
+    /// Creates the candidate. Each data directory is set up lazily, by the first trial that needs it.
     pub(super) fn new(program: PathBuf, accounts: usize, postgres_url: Option<String>) -> Self {
         Self {
             program,
@@ -51,7 +50,7 @@ impl Hearth {
             }
             *self.built(database) = Some(setup);
         }
-        Ok(self.built(database).as_mut().expect("it was built above"))
+        Ok(self.built(database).as_mut().expect("setup was initialized above"))
     }
 
     fn built(&mut self, database: Database) -> &mut Option<ServerSetup> {

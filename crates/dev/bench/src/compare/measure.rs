@@ -1,109 +1,108 @@
-//! Figures of the table and their targets.
+//! The metrics shown in the results table, and their targets.
 
 use crate::report::{Report, RoomTimes};
 
-/// Allowed growth of the cost per message from few sessions to many. Repeated runs differ by this much.
+/// Tolerance for growth in per-message cost as sessions increase. Matches the run-to-run variation.
 const GROWTH_NOISE: f64 = 1.10;
 
-/// One row of the table.
+/// A table row: a metric and the target it should meet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     pub(crate) measure: Measure,
     pub(crate) target: Target,
 }
 
-/// A figure from a report.
+/// A value derived from a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Measure {
     /// Server CPU per login or message, in microseconds.
     Cpu,
-    /// Server CPU per message without its idle consumption, which the previous trial has measured.
+    /// Server CPU per message, minus the idle usage measured by the previous trial.
     CpuWithoutIdle,
     /// Server CPU per second, in microseconds.
     CpuPerSecond,
-    /// Wake-ups of server threads per login or message.
+    /// Server thread wake-ups per login or message.
     WakeUps,
     /// Logins, messages or changes per second.
     Rate,
     /// Median latency in microseconds.
     P50,
-    /// 99th percentile of the latency in microseconds.
+    /// 99th percentile latency in microseconds.
     P99,
-    /// Median latency of resource binding in microseconds.
+    /// Median resource binding latency in microseconds.
     BindP50,
-    /// 99th percentile of the latency of resource binding in microseconds.
+    /// 99th percentile resource binding latency in microseconds.
     BindP99,
-    /// Highest latency in milliseconds.
+    /// Maximum latency in milliseconds.
     Last,
-    /// Milliseconds until no server listed a session of the killed one.
+    /// Milliseconds until every survivor has removed the killed node's sessions.
     Gone,
-    /// Milliseconds until all clients of the killed server were online again.
+    /// Milliseconds until all of the killed node's clients are back online.
     AllBack,
-    /// Milliseconds until everybody had entered a chat room.
+    /// Milliseconds until all occupants have joined the room.
     AllJoined,
-    /// Median of the milliseconds from sending a message to a chat room until the last occupant has it.
+    /// Median time for a room message to reach the last occupant, in milliseconds.
     LastRecipient,
-    /// Median of the milliseconds until one more person has entered a full chat room.
+    /// Median time to join a fully populated room, in milliseconds.
     OneJoin,
-    /// Median of the milliseconds until one person has left it.
+    /// Median time to leave a fully populated room, in milliseconds.
     OneLeave,
     /// Memory per session in bytes.
     Bytes,
-    /// CPU cost of this trial, divided by that of the previous trial.
+    /// CPU cost relative to the previous trial.
     Growth,
-    /// The same, if the previous trial has used TLS without WebSocket.
+    /// CPU cost relative to the previous trial, which must use direct TLS instead of WebSocket.
     VersusTls,
-    /// Memory of the whole server in MiB.
+    /// Total server memory in MiB.
     Memory,
-    /// Memory of the whole server, divided by that in the previous trial.
+    /// Total server memory relative to the previous trial.
     MemoryGrowth,
-    /// Most memory of the server since its start, in MiB.
+    /// Peak server memory since startup, in MiB.
     Peak,
 }
 
-/// Target for a figure.
+/// The pass criterion for a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Target {
-    /// No target.
+    /// The metric is informational.
     None,
-    /// At most this many times the value of the baseline.
+    /// At most this multiple of the baseline.
     Times(f64),
     /// At most this value.
     AtMost(f64),
-    /// Growth not above that of the baseline. The baseline's cost grows too, once the data no longer fits into the CPU
-    /// caches.
+    /// Must grow no faster than the baseline, whose cost also rises once its working set outgrows the CPU caches.
     NoGrowth,
 }
 
 impl Measure {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Cpu => "CPU µs each",
-            Self::CpuWithoutIdle => "same without idle CPU",
-            Self::CpuPerSecond => "CPU µs a second",
-            Self::WakeUps => "wake-ups each",
-            Self::Rate => "each second",
+            Self::Cpu => "CPU µs/op",
+            Self::CpuWithoutIdle => "CPU µs/op minus idle",
+            Self::CpuPerSecond => "CPU µs/s",
+            Self::WakeUps => "wake-ups/op",
+            Self::Rate => "ops/s",
             Self::P50 => "p50 µs",
             Self::P99 => "p99 µs",
             Self::BindP50 => "bind p50 µs",
             Self::BindP99 => "bind p99 µs",
-            Self::Last => "last one ms",
-            Self::Gone => "directories ms",
-            Self::AllBack => "all back ms",
+            Self::Last => "max latency ms",
+            Self::Gone => "session cleanup ms",
+            Self::AllBack => "all reconnected ms",
             Self::AllJoined => "all joined ms",
             Self::LastRecipient => "last recipient ms",
-            Self::OneJoin => "one join ms",
-            Self::OneLeave => "one leave ms",
-            Self::Bytes => "bytes each",
+            Self::OneJoin => "join ms",
+            Self::OneLeave => "leave ms",
+            Self::Bytes => "bytes/session",
             Self::Growth => "cost vs. few sessions",
-            Self::VersusTls => "cost vs. TLS alone",
+            Self::VersusTls => "cost vs. direct TLS",
             Self::Memory => "memory MiB",
-            Self::MemoryGrowth => "memory vs. before",
+            Self::MemoryGrowth => "memory vs. previous",
             Self::Peak => "peak memory MiB",
         }
     }
 
-    /// Reads the figure from `report`; `before` is the report of the previous trial.
+    /// Extracts the metric from `report`. Relative metrics also need `before`, the preceding trial's report.
     pub(crate) fn of(self, report: &Report, before: Option<&Report>) -> Option<f64> {
         match self {
             Self::Cpu => report.cpu_each(),
@@ -135,8 +134,8 @@ impl Measure {
 }
 
 impl Target {
-    /// Returns whether `value` meets the target. `baseline` is the baseline's value, `ratio` the quotient of both.
-    /// `None` without a target.
+    /// Returns whether `value` meets the target, or `None` if there is no target. `ratio` is `value` relative to
+    /// `baseline`.
     pub(crate) fn is_met(self, value: f64, baseline: f64, ratio: f64) -> Option<bool> {
         match self {
             Self::None => None,
@@ -151,7 +150,7 @@ impl Target {
             Self::None => String::new(),
             Self::Times(times) => format!("≤ {times} ×"),
             Self::AtMost(most) => format!("≤ {most}"),
-            Self::NoGrowth => "as the baseline".to_owned(),
+            Self::NoGrowth => "≤ baseline".to_owned(),
         }
     }
 }

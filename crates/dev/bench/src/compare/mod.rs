@@ -1,4 +1,4 @@
-//! `bench compare`: the baseline, Hearth and other servers in one table, measured in turn on the same machine.
+//! `bench compare`: benchmarks the baseline, Hearth and third-party servers one after another on the same machine.
 
 mod baseline;
 mod candidate;
@@ -20,26 +20,26 @@ use std::path::PathBuf;
 use table::Line;
 use trials::{Database, Trial};
 
-/// Options of `bench compare`.
+/// Arguments for `bench compare`.
 #[derive(Debug, clap::Args)]
 pub struct Compare {
-    /// Hearth's program. Default: `hearth` in the directory of this program.
+    /// Path to the Hearth binary. Defaults to `hearth` next to this executable.
     #[arg(long)]
     server_bin: Option<PathBuf>,
-    /// Leave out Hearth, and compare only the others with the baseline.
+    /// Skip Hearth and compare only third-party servers against the baseline.
     #[arg(long)]
     without_server: bool,
-    /// Another running server: NAME=HOST:PORT,PID with the port for direct TLS. Add ",register" to create the accounts
-    /// by in-band registration (XEP-0077).
+    /// A running third-party server, as NAME=HOST:PORT,PID, where PORT accepts direct TLS. Append ",register" to create
+    /// the accounts using in-band registration (XEP-0077).
     #[arg(long)]
     other: Vec<other::Other>,
-    /// URL of a database for the PostgreSQL trial. Default: a private server is started.
+    /// Database URL for the PostgreSQL trials. By default, a temporary server is started.
     #[arg(long)]
     postgres: Option<String>,
-    /// Leave out the PostgreSQL trial.
+    /// Skip the PostgreSQL trials.
     #[arg(long, conflicts_with = "postgres")]
     without_postgres: bool,
-    /// Repetitions of each trial; the table shows the median.
+    /// Number of times to run each trial. The table shows the median.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Duration of each measurement in seconds.
@@ -48,19 +48,19 @@ pub struct Compare {
     /// Number of idle sessions.
     #[arg(long, default_value_t = 10_000)]
     idle: usize,
-    /// The largest number of sessions.
+    /// Maximum number of sessions.
     #[arg(long, default_value_t = 20_000)]
     most: usize,
-    /// Run only trials whose name contains this text.
+    /// Run only trials whose name contains this string.
     #[arg(long)]
     only: Vec<String>,
-    /// Also run the trials without targets: other ways to connect, other mixtures.
+    /// Also run the trials that have no target, which cover more transports and traffic patterns.
     #[arg(long)]
     all: bool,
 }
 
 impl Compare {
-    /// Runs every trial with every candidate in turn, and prints the table.
+    /// Runs every trial against every candidate and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         let most = descriptors::make_room(self.most)?;
         let trials = self.trials(most);
@@ -86,7 +86,7 @@ impl Compare {
         let lines: Vec<Line<'_>> = trials.iter().map(Trial::line).collect();
         print!("{}", table::render(&lines, &names, hearth::NAME, &results));
         if most < self.most {
-            println!("The limit of open files allowed {most} sessions, not {}.", self.most);
+            println!("The open file limit allowed only {most} of the requested {} sessions.", self.most);
         }
         println!("{}", machine::description());
         Ok(())
@@ -124,7 +124,7 @@ impl Compare {
     }
 }
 
-/// Runs one trial with one candidate, which is started and stopped for it.
+/// Starts a candidate, runs one trial against it and stops it again.
 fn run_trial(
     candidate: &mut dyn Candidate,
     trial: &Trial,

@@ -1,4 +1,4 @@
-//! nginx as the baseline of uploads and downloads: files in a directory, written by WebDAV.
+//! Runs nginx as the file transfer baseline, serving a directory and accepting uploads over WebDAV.
 
 use crate::child::{self, Child};
 use crate::ports::{answers, free_address};
@@ -8,15 +8,14 @@ use tempfile::TempDir;
 
 const PROGRAM: &str = "nginx";
 
-/// A server in a temporary directory, as one process.
+/// A single-process nginx instance in a temporary directory.
 pub(super) struct Nginx {
     pub(super) address: SocketAddr,
-    // Dropped in this order: the server, then its files.
+    // Drop order matters: the server must exit before its files are deleted.
     child: Child,
     _directory: TempDir,
 }
 
-/// Returns whether nginx is on this machine.
 pub(super) fn is_installed() -> bool {
     testenv::programs::find(PROGRAM).is_ok()
 }
@@ -44,7 +43,7 @@ impl Nginx {
     }
 }
 
-/// Relative paths begin at the directory of the server.
+/// Renders `nginx.conf`. Paths are relative to the instance's temporary directory.
 fn configuration_text(address: SocketAddr) -> String {
     format!(
         "daemon off;\nmaster_process off;\npid nginx.pid;\nevents {{}}\n\

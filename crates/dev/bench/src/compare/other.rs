@@ -1,4 +1,4 @@
-//! A running server that this program has not started.
+//! A candidate for third-party servers that are already running.
 
 use super::candidate::{Candidate, Started};
 use super::trials::{Database, Trial};
@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::str::FromStr;
 
-/// `NAME=HOST:PORT,PID[,register]`.
+/// An externally managed server, parsed from `NAME=HOST:PORT,PID[,register]`.
 #[derive(Clone, Debug)]
 pub(super) struct Other {
     name: String,
@@ -18,8 +18,8 @@ pub(super) struct Other {
     pid: i32,
     /// Number of accounts registered so far; `None` without in-band registration.
     register: Option<usize>,
-    /// The idle trial was run. It runs only once: the server is not restarted, so a second measurement would find
-    /// memory allocated by the first.
+    /// Whether an idle trial has run. The server is never restarted, so a second one would reuse the memory allocated
+    /// by the first and is skipped.
     has_idled: bool,
 }
 
@@ -27,24 +27,24 @@ impl FromStr for Other {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (name, rest) = text.split_once('=').context("NAME=HOST:PORT,PID is expected")?;
+        let (name, rest) = text.split_once('=').context("expected NAME=HOST:PORT,PID")?;
         let mut parts = rest.split(',');
         let address = parts.next().unwrap_or_default();
         let mut addresses = address
             .to_socket_addrs()
-            .with_context(|| format!("{address:?} is not HOST:PORT"))?;
-        let pid = parts.next().context("its process number is missing")?;
+            .with_context(|| format!("invalid HOST:PORT {address:?}"))?;
+        let pid = parts.next().context("missing PID")?;
         let register = match parts.next() {
             None => None,
             Some("register") => Some(0),
-            Some(word) => anyhow::bail!("{word:?} is not known here; only \"register\" is"),
+            Some(word) => anyhow::bail!("unknown option {word:?}, expected \"register\""),
         };
         Ok(Self {
             name: name.to_owned(),
-            address: addresses.next().context("the host has no address")?,
+            address: addresses.next().context("hostname did not resolve to an IP address")?,
             pid: pid
                 .parse()
-                .with_context(|| format!("{pid:?} is not a process number"))?,
+                .with_context(|| format!("invalid PID {pid:?}"))?,
             register,
             has_idled: false,
         })
@@ -57,7 +57,7 @@ impl Candidate for Other {
     }
 
     fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<Started>> {
-        // Only one address is known, and the server uses its own database.
+        // We know only the direct TLS port, and cannot choose the server's database.
         if trial.security != Security::Direct || trial.database != Database::Sqlite {
             return Ok(None);
         }
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_server_is_parsed_from_one_argument() {
-        let other: Other = "prosody=127.0.0.1:5223,42,register".parse().expect("complete");
+        let other: Other = "prosody=127.0.0.1:5223,42,register".parse().expect("valid argument");
         assert_eq!(other.name, "prosody");
         assert_eq!(other.address, SocketAddr::from(([127, 0, 0, 1], 5223)));
         assert_eq!((other.pid, other.register), (42, Some(0)));

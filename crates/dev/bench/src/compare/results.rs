@@ -1,19 +1,20 @@
-//! Reports by trial, candidate and round, and their medians.
+//! Collects benchmark reports and aggregates them across rounds.
 
 use super::measure::Measure;
 use crate::report::{DeliveryCounts, Report};
 use std::collections::BTreeMap;
 
-/// All reports and failures.
+/// All reports and failures from a benchmark run.
 #[derive(Debug, Default)]
 pub(crate) struct Results {
+    /// Keyed by `(trial, candidate, round)`.
     reports: BTreeMap<(usize, usize, usize), Report>,
-    /// Failures: trial, candidate and message.
+    /// `(trial, candidate, message)` for each failure.
     pub(crate) failures: Vec<(usize, usize, String)>,
 }
 
 impl Results {
-    /// Adds the result of one round, if there is one.
+    /// Records the outcome of one round. `Ok(None)` means that the trial was skipped.
     pub(crate) fn add(&mut self, trial: usize, candidate: usize, round: usize, report: anyhow::Result<Option<Report>>) {
         match report {
             Ok(Some(report)) => {
@@ -28,7 +29,7 @@ impl Results {
         }
     }
 
-    /// All reports of a candidate in a trial, each with the report of the previous trial.
+    /// Yields `(round, report, previous trial's report)` for each round of a trial.
     fn rounds(&self, trial: usize, candidate: usize) -> impl Iterator<Item = (usize, &Report, Option<&Report>)> {
         self.reports
             .range((trial, candidate, 0)..=(trial, candidate, usize::MAX))
@@ -39,13 +40,13 @@ impl Results {
             })
     }
 
-    /// Median of a figure over all rounds.
+    /// Returns a metric's median across all rounds.
     pub(crate) fn value(&self, trial: usize, candidate: usize, measure: Measure) -> Option<f64> {
         let values = self.rounds(trial, candidate);
         median(values.filter_map(|(_, report, before)| measure.of(report, before)))
     }
 
-    /// Median of the ratios to candidate 0, each within one round.
+    /// Returns the median of the per-round ratios to the baseline (candidate 0).
     pub(crate) fn ratio(&self, trial: usize, candidate: usize, measure: Measure) -> Option<f64> {
         let baseline: BTreeMap<usize, f64> = self
             .rounds(trial, 0)
@@ -55,7 +56,7 @@ impl Results {
         median(rounds.filter_map(|(round, report, before)| Some(measure.of(report, before)? / baseline.get(&round)?)))
     }
 
-    /// Median of any other figure.
+    /// Returns the median across all rounds of a value computed by `figure`.
     pub(crate) fn figure(
         &self,
         trial: usize,
@@ -68,7 +69,7 @@ impl Results {
         )
     }
 
-    /// Delivery counts of all rounds together.
+    /// Returns the delivery counts summed over all rounds.
     pub(crate) fn deliveries(&self, trial: usize, candidate: usize) -> Option<DeliveryCounts> {
         let mut deliveries = self
             .rounds(trial, candidate)
@@ -117,7 +118,7 @@ mod tests {
     #[test]
     fn ratios_are_taken_within_a_round() {
         let mut results = Results::default();
-        // In the second round the machine was half as fast for everybody.
+        // The machine runs at half speed for both candidates in the second round.
         for (round, slow) in [(0, 1), (1, 2), (2, 1)] {
             results.add(0, 0, round, report(10 * slow));
             results.add(0, 1, round, report(20 * slow));

@@ -1,4 +1,4 @@
-//! Prints the results as a table.
+//! Renders benchmark results as a text table.
 
 use super::measure::{Row, Target};
 use super::results::Results;
@@ -8,13 +8,13 @@ use std::fmt::Write as _;
 const NAME: usize = 26;
 const FIGURE: usize = 12;
 
-/// A trial with its rows of the table.
+/// A trial's heading and the rows below it.
 pub(crate) struct Line<'a> {
     pub(crate) name: &'a str,
     pub(crate) rows: &'a [Row],
 }
 
-/// Renders all trials, with one column per candidate. The targets apply to the candidate `target_of`.
+/// Renders all trials with one column per candidate, checking targets against the candidate named `target_of`.
 pub(crate) fn render(trials: &[Line<'_>], candidates: &[&str], target_of: &str, results: &Results) -> String {
     let mut text = format!("{:NAME$}", "");
     for name in candidates {
@@ -43,7 +43,7 @@ pub(crate) fn render(trials: &[Line<'_>], candidates: &[&str], target_of: &str, 
     text
 }
 
-/// Writes a figure with its ratios to the baseline, and its target if there is one.
+/// Writes a metric's values, their ratios to the baseline, and the target, if any.
 fn row_with_target(
     text: &mut String,
     trial: usize,
@@ -83,14 +83,14 @@ fn row_with_target(
 
 type Figure = fn(&Report) -> Option<f64>;
 
-/// Additional figures without targets.
+/// Informational rows appended to every trial that does not already show them.
 const ADDITIONAL_FIGURES: &[(&str, Figure)] = &[
-    ("each second", |report| report.unit.map(|_| report.rate())),
+    ("ops/s", |report| report.unit.map(|_| report.rate())),
     ("p50 µs", |report| report.latency.micros_at(500)),
     ("p99.9 µs", |report| report.latency.micros_at(999)),
-    ("generator's CPU µs", |report| {
-        let is_apart = !report.own_cpu.is_zero();
-        report.unit.filter(|_| is_apart).map(|_| report.own_cpu_each())
+    ("generator CPU µs/op", |report| {
+        let has_generator = !report.own_cpu.is_zero();
+        (has_generator && report.unit.is_some()).then(|| report.own_cpu_each())
     }),
 ];
 
@@ -111,7 +111,7 @@ fn additional_row(text: &mut String, trial: usize, name: &str, figure: Figure, c
     text.push('\n');
 }
 
-/// Writes the numbers of lost, duplicated and disordered messages.
+/// Writes the counts of lost, duplicated and reordered messages.
 fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Results) {
     let all: Vec<_> = (0..candidates)
         .map(|candidate| results.deliveries(trial, candidate))
@@ -119,7 +119,7 @@ fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Resu
     if all.iter().all(Option::is_none) {
         return;
     }
-    let _ = write!(text, "  {:1$}", "lost/twice/disordered", NAME - 2);
+    let _ = write!(text, "  {:1$}", "lost/dup/reordered", NAME - 2);
     for (candidate, deliveries) in all.into_iter().enumerate() {
         let deliveries = deliveries.map(|f| format!("{}/{}/{}", f.lost, f.duplicated, f.disordered));
         let _ = write!(text, "{:>FIGURE$}", deliveries.unwrap_or_default());

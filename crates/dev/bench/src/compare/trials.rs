@@ -1,4 +1,4 @@
-//! Trials of `bench compare`: scenarios with targets, and some more without.
+//! The trials that `bench compare` runs, and their performance targets.
 
 mod services;
 
@@ -12,16 +12,16 @@ use crate::scenario::chat::Chat;
 use crate::scenario::idle::Idle;
 use crate::scenario::login::Login;
 
-/// Database of Hearth.
+/// The database that Hearth uses in a trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Database {
     Sqlite,
     Postgres,
-    /// SQLite, with many chat rooms that nobody uses.
+    /// SQLite, prepopulated with many idle rooms.
     SqliteWithRooms,
 }
 
-/// A scenario with the figures to report.
+/// A scenario and the metrics to report for it.
 pub(super) struct Trial {
     pub(super) name: &'static str,
     pub(super) scenario: Scenario,
@@ -30,16 +30,16 @@ pub(super) struct Trial {
     pub(super) rows: Vec<Row>,
 }
 
-/// Sessions for saturated chat: so many that a server's rate limit per client does not matter.
+/// Session count for saturated chat, high enough that per-client rate limits do not apply.
 const SATURATED_SESSIONS: usize = 1_000;
-/// Sessions for chat that is limited by writing the message log.
+/// Session count for chat that is bottlenecked on message log writes.
 const LOG_SESSIONS: usize = 200;
-/// Number of sessions that the growth is measured from.
+/// Session count at the low end of the growth comparison.
 const GROWTH_BASE_SESSIONS: usize = 1_000;
-/// Messages per second for the growth trials: steady load without queues.
+/// Messages per second in the growth trials, low enough to avoid queueing.
 const GROWTH_RATE: u32 = 4_000;
 
-/// Trials with targets.
+/// Builds the default trials, which have performance targets.
 pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial> {
     let chat = Chat {
         sessions: SATURATED_SESSIONS,
@@ -75,7 +75,7 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
         ..Idle::default()
     };
     vec![
-        // First, because memory that a process has once allocated says nothing later.
+        // Runs first so that earlier allocations cannot skew the memory measurement.
         trial("idle over TLS", Scenario::Idle(idle)).row(Measure::Bytes, Target::AtMost(14_336.0)),
         trial("chat over TLS, saturated, no-store", Scenario::Chat(chat.clone()))
             .row(Measure::Cpu, Target::Times(2.5))
@@ -85,16 +85,16 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
             .row(Measure::P99, Target::Times(2.0))
             .row(Measure::WakeUps, Target::None),
         trial(
-            "chat over TLS, acknowledged, 1000/s, kept, SQLite",
+            "chat over TLS, acknowledged, 1000/s, stored, SQLite",
             Scenario::Chat(steady_kept),
         )
         .row(Measure::Cpu, Target::Times(3.0))
         .row(Measure::P99, Target::None)
         .row(Measure::WakeUps, Target::None),
-        trial("chat over TLS, saturated, kept, SQLite", Scenario::Chat(kept.clone()))
+        trial("chat over TLS, saturated, stored, SQLite", Scenario::Chat(kept.clone()))
             .row(Measure::Cpu, Target::AtMost(40.0))
             .row(Measure::P99, Target::None),
-        trial("chat over TLS, saturated, kept, PostgreSQL", Scenario::Chat(kept))
+        trial("chat over TLS, saturated, stored, PostgreSQL", Scenario::Chat(kept))
             .on(Database::Postgres)
             .row(Measure::Cpu, Target::AtMost(40.0))
             .row(Measure::P99, Target::None),
@@ -115,7 +115,7 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
         )
         .row(Measure::Cpu, Target::None),
         trial(
-            "growth: most sessions, 4000/s",
+            "growth: max sessions, 4000/s",
             Scenario::Chat(growing(most - most % 2)),
         )
         .row(Measure::Cpu, Target::None)
@@ -123,7 +123,7 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
     ]
 }
 
-/// Trials without targets: other ways to connect, other mixtures.
+/// Builds the informational trials, which cover more transports and traffic patterns.
 pub(super) fn without_targets(seconds: f64) -> Vec<Trial> {
     let chat = Chat {
         sessions: SATURATED_SESSIONS,
@@ -157,12 +157,12 @@ pub(super) fn without_targets(seconds: f64) -> Vec<Trial> {
         )
         .over(Security::Plain),
         trial("chat over TLS, acknowledged, saturated", with(&|chat| chat.sm = true)),
-        trial("chat over TLS, saturated, ten in a row", with(&|chat| chat.window = 10)),
+        trial("chat over TLS, saturated, 10 in flight", with(&|chat| chat.window = 10)),
         trial("chat over TLS, saturated, full JIDs", with(&|chat| chat.full = true)),
         trial("chat over TLS, 1000/s", with(&|chat| chat.rate = Some(1_000))),
-        trial("chat by WebSocket, acknowledged, 1000/s", paced(1_000)).over(Security::WebSocket),
-        trial("login by STARTTLS", login.clone()).over(Security::Starttls),
-        trial("login by WebSocket", login.clone()).over(Security::WebSocket),
+        trial("chat over WebSocket, acknowledged, 1000/s", paced(1_000)).over(Security::WebSocket),
+        trial("login with STARTTLS", login.clone()).over(Security::Starttls),
+        trial("login over WebSocket", login.clone()).over(Security::WebSocket),
         trial("login without TLS", login).over(Security::Plain),
     ];
     let measured = |trial: Trial| {
@@ -192,7 +192,8 @@ impl Trial {
         }
     }
 
-    /// Name up to the colon. Trials with the same family are compared with each other, and are selected together.
+    /// Returns the name up to the first colon. Trials in a family are compared with each other, so `--only` selects
+    /// them together.
     pub(super) fn family(&self) -> &'static str {
         self.name.split(':').next().unwrap_or(self.name)
     }

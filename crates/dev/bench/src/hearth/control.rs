@@ -1,5 +1,4 @@
-//! Client of Hearth's REST API on the control socket. Sends the requests of `hearth cluster …` without starting a
-//! process for each.
+//! A minimal REST API client for the control socket, which avoids spawning `hearth cluster …` for every request.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -8,24 +7,22 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-/// Timeout for an answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection to one running server.
+/// A connection to a node's control socket.
 pub(crate) struct Control {
     stream: BufReader<UnixStream>,
-    /// Path of this server's caches, once it is known.
+    /// API path that lists this node's caches, once the node ID is known.
     caches: Option<String>,
 }
 
-/// Cluster status of a server.
+/// Cluster status as reported by one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
-    /// The server is a member of the cluster.
     pub(crate) is_member: bool,
-    /// Node ID; each start has a new one.
+    /// The node's own ID, which changes on every restart.
     pub(crate) node: Option<u64>,
-    /// Node ID of the senior node.
+    /// The leader's node ID.
     pub(crate) senior: Option<u64>,
     /// Number of members.
     pub(crate) members: u64,
@@ -33,7 +30,7 @@ pub(crate) struct Status {
 
 impl Control {
     pub(super) fn connect(socket: &Path) -> anyhow::Result<Self> {
-        let stream = UnixStream::connect(socket).context("cannot reach the control socket")?;
+        let stream = UnixStream::connect(socket).context("failed to connect to the control socket")?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self {
             stream: BufReader::new(stream),
@@ -41,7 +38,7 @@ impl Control {
         })
     }
 
-    /// Enables clustering for all servers that share the database.
+    /// Enables clustering on all nodes that share the database.
     pub(crate) fn enable(&mut self) -> anyhow::Result<()> {
         self.ask("PUT", "cluster", "{\"enabled\":true}")?;
         Ok(())
@@ -56,18 +53,22 @@ impl Control {
             senior: status["senior"].as_u64(),
             members: status["members"]
                 .as_u64()
-                .context("the status has no number of members")?,
+                .context("cluster status is missing the member count")?,
         })
     }
 
-    /// Number of sessions in this server's directory: its own and those of all other nodes. `None` if the server is not
-    /// a member of the cluster now: a busy machine can cut it off for a moment.
+    /// Returns the number of entries in this node's session directory, including sessions on peers.
+    ///
+    /// Returns `None` while the node is not a cluster member, which can happen briefly on an overloaded machine.
     pub(crate) fn sessions(&mut self) -> anyhow::Result<Option<u64>> {
         let path = match self.caches.take() {
             Some(path) => path,
             None => {
                 let status = self.status()?;
-                let Some(node) = status.node.filter(|_| status.is_member) else {
+                if !status.is_member {
+                    return Ok(None);
+                }
+                let Some(node) = status.node else {
                     return Ok(None);
                 };
                 format!("cluster/nodes/{node}/caches")
@@ -79,10 +80,10 @@ impl Control {
         self.caches = Some(path);
         let caches = answer["caches"]
             .as_array()
-            .context("the answer has no list of caches")?;
+            .context("response is missing the cache list")?;
         let sessions = caches.iter().find(|cache| cache["name"] == "sessions");
         let entries = sessions.and_then(|cache| cache["entries"].as_u64());
-        entries.context("there is no cache of sessions").map(Some)
+        entries.context("sessions cache not found").map(Some)
     }
 
     fn ask(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Value> {
@@ -113,12 +114,12 @@ impl Control {
         if answer.is_empty() {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&answer).with_context(|| format!("no answer to {method} {path}"))
+        serde_json::from_slice(&answer).with_context(|| format!("invalid response to {method} {path}"))
     }
 
     fn line(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
-        let length = self.stream.read_line(&mut line).context("no answer")?;
+        let length = self.stream.read_line(&mut line).context("failed to read the response")?;
         ensure!(length > 0, "the server closed the control connection");
         Ok(line.trim_end().to_owned())
     }

@@ -1,5 +1,5 @@
-//! Starts Hearth servers and imports their accounts. All knowledge about Hearth's command line and configuration is in
-//! this module.
+//! Configures and starts Hearth nodes and imports their accounts. This module encapsulates Hearth's command line and
+//! configuration format.
 
 mod control;
 mod rooms;
@@ -19,10 +19,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-/// The server's only host.
+/// The server's only virtual host.
 pub(crate) const DOMAIN: &str = "localhost";
 
-/// Data directory and configuration of a server.
+/// A node's data directory and configuration file.
 pub(crate) struct ServerSetup {
     program: PathBuf,
     directory: TempDir,
@@ -31,12 +31,12 @@ pub(crate) struct ServerSetup {
     tls: SocketAddr,
     websocket: SocketAddr,
     has_http: bool,
-    /// HTTP without TLS, for uploaded files.
+    /// Plain HTTP listener for file transfers.
     files: SocketAddr,
 }
 
 impl ServerSetup {
-    /// Sets up a server on SQLite or another database. `name` is its name in the cluster.
+    /// Configures a node called `name`. Uses SQLite unless a `database` URL is given.
     pub(crate) fn build(program: &Path, name: &str, database: Option<&str>) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
         let setup = Self {
@@ -75,14 +75,14 @@ impl ServerSetup {
         text
     }
 
-    /// Enables WebSocket and uploads from the next start on.
+    /// Enables WebSocket and file uploads, effective at the next start.
     pub(crate) fn open_http(&mut self) -> anyhow::Result<()> {
         if !self.has_http {
             let closed = "[http]\nlisten = []\ntls_listen = []";
             let (files, websocket) = (self.files, self.websocket);
             let open = format!("[http]\nlisten = [\"{files}\"]\ntls_listen = [\"{websocket}\"]");
             self.configure(closed, &open)?;
-            // Uploads without TLS, as with the baseline.
+            // Upload over plain HTTP to match the baseline.
             let public_url = format!("[properties]\n\"http.public_url\" = \"http://{files}\"\n");
             self.configure("[properties]\n", &public_url)?;
             self.has_http = true;
@@ -90,7 +90,7 @@ impl ServerSetup {
         Ok(())
     }
 
-    /// Replaces a part of the configuration.
+    /// Replaces `before` with `after` in the configuration file. Fails if nothing changes.
     fn configure(&self, before: &str, after: &str) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(&self.configuration)?;
         let changed = text.replace(before, after);
@@ -98,14 +98,14 @@ impl ServerSetup {
         Ok(std::fs::write(&self.configuration, changed)?)
     }
 
-    /// Runs a `hearth` command and waits for its end.
+    /// Runs a `hearth` subcommand to completion.
     pub(crate) fn run_command(&self, words: &[&str]) -> anyhow::Result<()> {
         let status = self.command(&words.join(" "))?.status()?;
         ensure!(status.success(), "`hearth {}` failed: {status}", words.join(" "));
         Ok(())
     }
 
-    /// URL of the database, if it is SQLite.
+    /// Returns the URL of the node's default SQLite database.
     pub(crate) fn sqlite_url(&self) -> String {
         format!("sqlite:{}", self.data().join("hearth.db").display())
     }
@@ -121,7 +121,7 @@ impl ServerSetup {
         Ok(child)
     }
 
-    /// Starts the server.
+    /// Starts the server without waiting for it to become ready.
     pub(crate) fn spawn(&self) -> anyhow::Result<Child> {
         Child::start(&mut self.command("run")?)
     }
@@ -136,7 +136,7 @@ impl ServerSetup {
             .context("hearth did not start")
     }
 
-    /// Address for clients.
+    /// Returns the socket address of the client listener for `security`.
     pub(crate) fn address(&self, security: Security) -> SocketAddr {
         match security {
             Security::Direct => self.tls,
@@ -145,12 +145,12 @@ impl ServerSetup {
         }
     }
 
-    /// Connects to the control socket of the running server.
+    /// Connects to the running node's control socket.
     pub(crate) fn control(&self) -> anyhow::Result<Control> {
         Control::connect(&self.data().join("control.sock"))
     }
 
-    /// Prepares a `hearth` command with this server's configuration. Other `HEARTH_` variables are removed.
+    /// Builds a `hearth` command that uses this node's configuration and inherits no `HEARTH_*` variables.
     pub(crate) fn command(&self, arguments: &str) -> anyhow::Result<Command> {
         let mut command = child::command(&self.program, None)?;
         let variables = std::env::vars_os().map(|(name, _)| name);
@@ -166,20 +166,19 @@ impl ServerSetup {
         Ok(command)
     }
 
-    /// Creates the database and imports the accounts, with precomputed password keys. The server does not run
-    /// afterwards.
+    /// Creates the database and imports accounts with precomputed SCRAM credentials, leaving the server stopped.
     pub(crate) fn import(&self, accounts: usize) -> anyhow::Result<()> {
-        // Only the first start creates the database.
+        // The database is created on first startup.
         drop(self.start()?);
         self.add_accounts(&Accounts::default(), accounts)
     }
 
-    /// Imports accounts, while the server runs or not.
+    /// Imports accounts, whether or not the server is running.
     pub(crate) fn add_accounts(&self, names: &Accounts, count: usize) -> anyhow::Result<()> {
         let mut command = self.command("account import")?;
         command.stdin(Stdio::piped());
-        let mut child = command.spawn().context("cannot start hearth")?;
-        let mut input = child.stdin.take().context("the input is piped")?;
+        let mut child = command.spawn().context("failed to start hearth")?;
+        let mut input = child.stdin.take().context("stdin should be piped")?;
         let written = input.write_all(records(names, count).as_bytes());
         drop(input);
         let status = child.wait()?;
@@ -188,7 +187,7 @@ impl ServerSetup {
     }
 }
 
-/// Target with the accounts of [`ServerSetup::import`], on servers with these addresses.
+/// Returns a target that logs in at `addresses` with the accounts created by [`ServerSetup::import`].
 pub(crate) fn target(addresses: Vec<SocketAddr>, security: Security) -> Target {
     Target {
         domain: DOMAIN.to_owned(),
@@ -199,7 +198,7 @@ pub(crate) fn target(addresses: Vec<SocketAddr>, security: Security) -> Target {
     }
 }
 
-/// Path of the server's program. Default: `hearth` in the directory of this program.
+/// Resolves the server binary, defaulting to `hearth` next to this executable.
 pub(crate) fn program(given: Option<&Path>) -> std::io::Result<PathBuf> {
     match given {
         Some(given) => Ok(given.to_owned()),
@@ -207,7 +206,7 @@ pub(crate) fn program(given: Option<&Path>) -> std::io::Result<PathBuf> {
     }
 }
 
-/// Accounts as lines of JSON. All have the same salt, so that the load generator derives the keys only once.
+/// Renders the accounts as JSON Lines. They share one salt so that the load generator derives the keys only once.
 fn records(names: &Accounts, count: usize) -> String {
     let keys = Password::new(&names.password).to_json();
     (0..count)

@@ -1,10 +1,10 @@
-//! Chat rooms: limits, and rooms that nobody uses, written directly to the database.
+//! Room fixtures: relaxed limits, and idle rooms inserted directly into the database.
 
 use super::ServerSetup;
 use anyhow::{Context as _, ensure};
 use std::process::Command;
 
-/// Properties for many people who write as fast as they can. The defaults protect people from each other.
+/// Properties that lift the anti-abuse limits so that many occupants can send at full speed.
 pub(super) const ROOM_LIMITS: &str = "\
 c2s.bytes_per_second = 0
 muc.max_occupants = 100000
@@ -14,7 +14,7 @@ muc.user_rate_per_second = 100000
 muc.user_bytes_per_second = 10000000
 ";
 
-/// Adds permanent rooms to an SQLite database, which no server uses meanwhile. The rooms have one owner.
+/// SQL that inserts `{rooms}` persistent rooms, all with the same owner.
 const ADD: &str = "\
 BEGIN;
 WITH RECURSIVE numbers (number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM numbers WHERE number < {rooms})
@@ -27,12 +27,12 @@ COMMIT;
 ";
 
 impl ServerSetup {
-    /// Adds idle rooms. The server must use SQLite, and must not run.
+    /// Inserts idle rooms. The server must use SQLite and must be stopped.
     pub(crate) fn add_rooms(&self, rooms: usize) -> anyhow::Result<()> {
         let mut command = Command::new("sqlite3");
         command.arg("-bail").arg(self.data().join("hearth.db"));
         command.arg(ADD.replace("{rooms}", &rooms.to_string()));
-        let status = command.status().context("cannot start sqlite3, which adds the rooms")?;
+        let status = command.status().context("failed to run sqlite3 to insert rooms")?;
         ensure!(status.success(), "sqlite3 failed: {status}");
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Devices that get copies of all messages of their account (XEP-0280).
+//! Tracks which devices have enabled carbons (XEP-0280).
 
 use super::directory::bare;
 use foldhash::fast::FixedState;
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 pub(super) struct Carbons(HashMap<Vec<u8>, Vec<usize>, FixedState>);
 
 impl Carbons {
-    /// Adds the device `slot` with the address `full`.
+    /// Enables carbons for the connection in `slot`.
     pub(super) fn enable(&mut self, slot: usize, full: &[u8]) {
         self.0.entry(bare(full).to_vec()).or_default().push(slot);
     }
@@ -20,7 +20,7 @@ impl Carbons {
         }
     }
 
-    /// Other devices of the account with the device `slot`.
+    /// Returns the account's carbon-enabled connections, excluding `slot`.
     pub(super) fn others(&self, slot: usize, full: &[u8]) -> impl Iterator<Item = usize> {
         let slots = self.0.get(bare(full)).into_iter().flatten();
         slots.copied().filter(move |other| *other != slot)

@@ -1,16 +1,16 @@
-//! TLS for the relay, with a certificate created at the start.
+//! TLS configuration for the relay, with a certificate generated at startup.
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls_pki_types::PrivateKeyDer;
 use std::sync::Arc;
 
-/// Server configuration with a self-signed P-256 certificate, the fastest common type. Without resumption, so that
-/// every login needs a full handshake.
+/// Builds a server configuration with a self-signed P-256 certificate, the fastest common key type. Resumption is
+/// disabled so that every login performs a full handshake.
 pub(super) fn config() -> anyhow::Result<Arc<ServerConfig>> {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der())
-        .map_err(|reason| anyhow::anyhow!("the new private key cannot be used: {reason}"))?;
+        .map_err(|reason| anyhow::anyhow!("invalid generated private key: {reason}"))?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()

@@ -3,7 +3,7 @@
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
-/// Connection slots by JID. A bare JID leads to its newest session.
+/// Connection slots by JID. A bare JID maps to the account's newest session.
 #[derive(Debug, Default)]
 pub(super) struct Directory(HashMap<Vec<u8>, usize, FixedState>);
 
@@ -17,7 +17,7 @@ impl Directory {
         self.0.insert(full.to_vec(), slot);
     }
 
-    /// Removes `full` and its bare JID if they lead to `slot`.
+    /// Removes the full and bare JID entries that still point to `slot`.
     pub(super) fn remove(&mut self, slot: usize, full: &[u8]) {
         for address in [full, bare(full)] {
             if self.find(address) == Some(slot) {

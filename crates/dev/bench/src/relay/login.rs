@@ -1,4 +1,4 @@
-//! Login at the relay, from the stream header to a bound resource, with the minimum that clients accept.
+//! Server-side stream negotiation up to resource binding, reduced to the minimum that clients accept.
 
 use super::RelayHandler;
 use super::peer::{Stage, write_formatted};
@@ -14,14 +14,14 @@ const MECHANISMS: &str = "<mechanisms xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>\
      <mechanism>SCRAM-SHA-256</mechanism><mechanism>SCRAM-SHA-1</mechanism></mechanisms>";
 const SESSION: &str = "<bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/>\
      <sm xmlns='urn:xmpp:sm:3'/>";
-/// Answer to a request for a WebSocket, with the key that the load generator sends.
+/// WebSocket upgrade response, precomputed for the fixed key that the load generator sends.
 const UPGRADE: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
      Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\nSec-WebSocket-Protocol: xmpp\r\n\r\n";
 const REFUSAL: &[u8] = b"<failure xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>\
      <not-authorized/></failure></stream:stream>";
 
 impl RelayHandler {
-    /// Handles stream items before a resource is bound.
+    /// Handles a stream item that arrives before resource binding, identifying it by its first few bytes.
     pub(super) fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         match item {
             [b'G', ..] => {
@@ -43,7 +43,7 @@ impl RelayHandler {
         Next::Continue
     }
 
-    /// Answers a stream header with the server's header and the next stream features.
+    /// Responds to a stream header with our own header and the features for the current stage.
     fn open(&mut self, slot: usize, header: &[u8], outbox: &mut Vec<u8>) {
         let peer = &mut self.peers[slot];
         let is_new = matches!(peer.stage, Stage::New);
@@ -122,7 +122,7 @@ impl RelayHandler {
     }
 }
 
-/// Decoded text of a SASL element.
+/// Decodes the Base64 payload of a SASL element.
 fn sasl_text(element: &[u8], name: &[u8]) -> Option<String> {
     String::from_utf8(STANDARD.decode(scan::text(element, name)?).ok()?).ok()
 }

@@ -1,8 +1,8 @@
-//! The null relay: a minimal server that only forwards messages between logged-in clients, and to everybody in a chat
-//! room. Its cost is the baseline that other servers are compared with.
+//! The null relay: a minimal server that only forwards messages between clients and fans them out to rooms. Its cost is
+//! the baseline for real servers.
 //!
-//! It uses one thread, one epoll instance and the same TLS library as Hearth. It adds no `from`, checks nothing, stores
-//! nothing, has no rosters, and forwards the bytes of a stanza unchanged.
+//! The relay uses one thread, one epoll instance and the same TLS library as Hearth. It forwards stanzas byte for byte,
+//! with no `from` stamping, validation, storage or rosters.
 
 mod carbons;
 mod certificate;
@@ -29,29 +29,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-/// Number of the listener for direct TLS; the other one offers STARTTLS.
+/// Index of the direct TLS listener. Listener 0 offers STARTTLS.
 const DIRECT_TLS: usize = 1;
 const BACKLOG: i32 = 4096;
 
-/// Addresses of a relay.
+/// The socket addresses that a relay listens on.
 #[derive(Clone, Copy, Debug)]
 pub struct Addresses {
-    /// Address for plain connections, with optional STARTTLS.
+    /// Plaintext listener with optional STARTTLS.
     pub starttls: SocketAddr,
-    /// TLS from the first byte, then XMPP or WebSocket.
+    /// Direct TLS listener, which accepts both XMPP and WebSocket.
     pub tls: SocketAddr,
 }
 
-/// The relay, bound to its addresses but not yet running.
+/// A relay that is bound but not yet running.
 pub struct Relay {
     hub: Hub,
     handler: RelayHandler,
-    /// Addresses of the listeners.
+    /// The bound addresses, including any ports assigned by the OS.
     pub addresses: Addresses,
 }
 
 impl Relay {
-    /// Binds both listeners. Every user of every domain can log in with `password`.
+    /// Binds both listeners. Any user on any domain can log in with `password`.
     pub fn bind(starttls: SocketAddr, tls: SocketAddr, password: &str) -> anyhow::Result<Self> {
         let mut hub = Hub::new()?;
         let starttls = listen(&mut hub, starttls)?;
@@ -63,14 +63,14 @@ impl Relay {
         })
     }
 
-    /// Gives clients addresses for uploads (XEP-0363) that begin with `files`, on a server for HTTP.
+    /// Sets the base URL of the HTTP server that upload slots (XEP-0363) point to.
     #[must_use]
     pub fn with_files(mut self, files: String) -> Self {
         self.handler.files = files;
         self
     }
 
-    /// Serves until the process ends.
+    /// Serves on the current thread, returning only on error.
     pub fn run(mut self) -> anyhow::Result<()> {
         loop {
             self.hub.round(&mut self.handler, None)?;
@@ -97,7 +97,7 @@ impl Relay {
     }
 }
 
-/// A relay on its own thread.
+/// Handle to a background relay, which stops when the handle is dropped.
 #[derive(Debug)]
 pub struct Running {
     ends: Arc<AtomicBool>,
@@ -111,7 +111,7 @@ impl Drop for Running {
         if self.waker.wake().is_ok()
             && let Some(thread) = self.thread.take()
         {
-            // A panic of the relay was printed already.
+            // If the relay panicked, the panic has already been printed.
             let _ = thread.join();
         }
     }
@@ -120,22 +120,22 @@ impl Drop for Running {
 fn listen(hub: &mut Hub, address: SocketAddr) -> anyhow::Result<SocketAddr> {
     let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
-    // Accepted sockets inherit it.
+    // Accepted sockets inherit `TCP_NODELAY`.
     socket.set_tcp_nodelay(true)?;
     socket.set_nonblocking(true)?;
     socket
         .bind(&address.into())
-        .with_context(|| format!("cannot listen on {address}"))?;
+        .with_context(|| format!("failed to listen on {address}"))?;
     socket.listen(BACKLOG)?;
     let number = hub.listen(TcpListener::from_std(socket.into()))?;
     Ok(hub.address(number)?)
 }
 
-/// Connected clients and the routing of their stanzas.
+/// Tracks connected clients and routes their stanzas.
 struct RelayHandler {
     tls: Arc<ServerConfig>,
     password: Password,
-    /// Start of the addresses for uploads.
+    /// Base URL for upload slots.
     files: String,
     rooms: Rooms,
     peers: Vec<Peer>,
@@ -156,7 +156,7 @@ impl RelayHandler {
         })
     }
 
-    /// Forwards a stanza unchanged to the client in its `to`, and to other devices of both accounts that want copies.
+    /// Forwards a stanza unchanged to its recipient and to both accounts' other carbon-enabled devices.
     fn forward(&self, sender: usize, stanza: &[u8], out: &mut Writers) {
         if let Some(to) = scan::attribute(stanza, b"to")
             && let Some(recipient) = self.directory.find(to)
@@ -170,6 +170,7 @@ impl RelayHandler {
         }
     }
 
+    /// Handles an element from a bound client, dispatching on the first character of its tag name.
     fn bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         let peer = &mut self.peers[slot];
         match item.get(1) {

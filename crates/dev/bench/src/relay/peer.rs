@@ -1,47 +1,47 @@
-//! A client of the relay, and answers that concern only this client.
+//! Per-client relay state, and the requests that can be handled without routing.
 
 use crate::scan;
 use crate::scram::server::Exchange;
 use std::io::Write;
 
-/// Login progress of a client.
+/// A client's progress through stream negotiation.
 #[derive(Debug, Default)]
 pub(super) enum Stage {
     /// Not authenticated.
     #[default]
     New,
-    /// Has been sent a SCRAM challenge.
+    /// Waiting for the response to a SCRAM challenge.
     Challenged(Box<Exchange>),
-    /// Authenticated, has no resource yet.
+    /// Waiting for resource binding.
     Authenticated,
-    /// Bound: stanzas flow.
+    /// Ready to exchange stanzas.
     Bound,
 }
 
-/// State of a client.
+/// A client connected to the relay.
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     pub(super) stage: Stage,
     pub(super) is_secure: bool,
-    /// The requested domain, later the bare JID, later the full JID.
+    /// Starts as the requested domain, becomes the bare JID after authentication and the full JID after binding.
     pub(super) address: Vec<u8>,
-    /// Stanzas since stream management was enabled.
+    /// Stanzas received since stream management was enabled.
     pub(super) handled: u32,
 }
 
 impl Peer {
-    /// XEP-0198 §4: answers a request for acknowledgement.
+    /// Responds to an ack request (XEP-0198 §4).
     pub(super) fn acknowledge(&self, outbox: &mut Vec<u8>) {
         write_formatted(outbox, format_args!("<a xmlns='urn:xmpp:sm:3' h='{}'/>", self.handled));
     }
 
-    /// XEP-0198 §3: starts counting stanzas.
+    /// Enables stream management (XEP-0198 §3).
     pub(super) fn enable(&mut self, outbox: &mut Vec<u8>) {
         self.handled = 0;
         outbox.extend_from_slice(b"<enabled xmlns='urn:xmpp:sm:3'/>");
     }
 
-    /// Answers every request (session, roster, disco) with an empty result.
+    /// Responds to any IQ request (session, roster, disco) with an empty result.
     pub(super) fn answer(&self, iq: &[u8], outbox: &mut Vec<u8>) {
         if !matches!(scan::attribute(iq, b"type"), Some(b"get" | b"set")) {
             return;
@@ -52,7 +52,6 @@ impl Peer {
     }
 }
 
-/// Writes formatted text to an outbox.
 pub(super) fn write_formatted(outbox: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
-    outbox.write_fmt(text).expect("writing to a vector does not fail");
+    outbox.write_fmt(text).expect("writing to a Vec cannot fail");
 }

@@ -1,4 +1,4 @@
-//! Chat rooms of the relay. Whoever enters gets all messages, and nobody sees who is there.
+//! Minimal rooms for the relay: messages go to every occupant, but presence is not broadcast.
 
 use super::peer::write_formatted;
 use crate::scan;
@@ -6,17 +6,16 @@ use crate::wire::Writers;
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
-/// Connection slots of the occupants, by the address of the room.
+/// Occupants' connection slots, keyed by room JID.
 #[derive(Debug, Default)]
 pub(super) struct Rooms(HashMap<Vec<u8>, Vec<usize>, FixedState>);
 
-/// Returns whether a message is for everybody in a room.
 pub(super) fn is_for_room(message: &[u8]) -> bool {
     scan::attribute(message, b"type") == Some(b"groupchat")
 }
 
 impl Rooms {
-    /// Forwards a message unchanged to everybody in the room.
+    /// Forwards a message unchanged to every occupant.
     pub(super) fn forward(&self, message: &[u8], out: &mut Writers) {
         let room = scan::attribute(message, b"to").unwrap_or_default();
         for slot in self.0.get(room).into_iter().flatten() {
@@ -24,8 +23,7 @@ impl Rooms {
         }
     }
 
-    /// Lets a client enter or leave if its presence is for a room. Confirms it by the client's own presence there
-    /// (XEP-0045 §7.2.2, §7.14).
+    /// Treats directed presence as a join or leave, and confirms it with self-presence (XEP-0045 §7.2.2, §7.14).
     pub(super) fn handle_presence(&mut self, slot: usize, presence: &[u8], outbox: &mut Vec<u8>) {
         let Some(place) = scan::attribute(presence, b"to") else {
             return;

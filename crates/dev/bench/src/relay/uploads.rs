@@ -1,16 +1,16 @@
-//! Addresses for uploads (XEP-0363). The files are on another server.
+//! Hands out upload slots (XEP-0363) that point to a separate HTTP server.
 
 use super::peer::write_formatted;
 use crate::scan;
 
 const NAMESPACE: &str = "urn:xmpp:http:upload:0";
 
-/// Returns whether an IQ requests an address for an upload.
+/// Returns whether an IQ is an upload slot request.
 pub(super) fn is_request(iq: &[u8]) -> bool {
     scan::contains(iq, NAMESPACE.as_bytes())
 }
 
-/// Answers with an address that begins with `files`. All uploads have the same one.
+/// Responds with a slot under `files`. Every upload gets the same URL.
 pub(super) fn answer(files: &str, iq: &[u8], outbox: &mut Vec<u8>) {
     let id = String::from_utf8_lossy(scan::attribute(iq, b"id").unwrap_or_default());
     write_formatted(

@@ -1,25 +1,25 @@
-//! Times of a chat room, as the people in it notice them.
+//! Room latencies as observed by occupants.
 
 use super::line;
 use crate::histogram::Histogram;
 use std::fmt;
 use std::time::Duration;
 
-/// Times of one run with chat rooms.
+/// Timings from one run of the room scenario.
 #[derive(Clone, Debug, Default)]
 pub struct RoomTimes {
-    /// Time from the first who entered until all were there.
+    /// Time from the first join request until all occupants have joined.
     pub filled: Duration,
-    /// Times from sending a message until the last occupant has received it.
+    /// Time for each message to reach its last recipient.
     pub last_recipients: Histogram,
-    /// Latencies of one more person who enters.
+    /// Latencies for joining a fully populated room.
     pub joins: Histogram,
-    /// Latencies of one person who leaves.
+    /// Latencies for leaving a fully populated room.
     pub leaves: Histogram,
 }
 
 impl RoomTimes {
-    /// Time until all had entered, in milliseconds.
+    /// Returns the time it took all occupants to join, in milliseconds.
     #[must_use]
     pub fn filled_millis(&self) -> f64 {
         self.filled.as_secs_f64() * 1000.0
@@ -31,8 +31,8 @@ impl fmt::Display for RoomTimes {
         for (name, millis) in [
             ("all joined ms", Some(self.filled_millis())),
             ("last recipient ms", self.last_recipients.millis_at(500)),
-            ("one join ms", self.joins.millis_at(500)),
-            ("one leave ms", self.leaves.millis_at(500)),
+            ("join ms", self.joins.millis_at(500)),
+            ("leave ms", self.leaves.millis_at(500)),
         ] {
             line(f, name, millis.map(|millis| format!("{millis:.2}")))?;
         }

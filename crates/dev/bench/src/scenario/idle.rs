@@ -1,4 +1,4 @@
-//! Idle scenario: memory and CPU cost of sessions without traffic.
+//! Idle scenario: measures the memory and CPU cost of sessions that send nothing.
 
 use super::login_cycles::log_in_each_once;
 use super::{RunContext, close_all, log_in_all, run_for};
@@ -8,13 +8,12 @@ use crate::report::Report;
 use crate::wire::{Hub, Writers};
 use std::time::{Duration, Instant};
 
-/// Sessions that log in and out before the first measurement, so that one-time allocations of the server are not
-/// counted.
+/// Number of warm-up logins, which keep the server's one-time allocations out of the measurement.
 const WARM_UP: usize = 100;
 /// Delay between the last login and the second memory measurement.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// Options of the idle scenario.
+/// Parameters for the idle scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Idle {
     /// Number of open sessions.
@@ -23,7 +22,7 @@ pub struct Idle {
     /// Enable stream management (XEP-0198).
     #[arg(long)]
     pub sm: bool,
-    /// Seconds to measure the CPU time of the idle sessions.
+    /// Duration of the CPU measurement in seconds.
     #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: f64,
 }
@@ -39,7 +38,7 @@ impl Default for Idle {
 }
 
 impl Idle {
-    /// Measures the server's memory before the first session and after the last.
+    /// Measures the server's memory before and after opening the sessions, and its CPU usage while they sit idle.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         log_in_each_once(context, self.sessions.min(WARM_UP), Goal::Bind)?;
         let server = context.server;

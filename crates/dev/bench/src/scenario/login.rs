@@ -1,4 +1,4 @@
-//! Login scenario: TCP, a full TLS handshake, SCRAM, resource binding, and the end of the stream.
+//! Login scenario: repeats TCP connect, a full TLS handshake, SCRAM, resource binding and stream close.
 
 use super::RunContext;
 use super::login_cycles::{Continue, LoginCycles};
@@ -8,22 +8,22 @@ use crate::process::Server;
 use crate::report::Report;
 use std::time::{Duration, Instant};
 
-/// Options of the login scenario.
+/// Parameters for the login scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Login {
-    /// Number of accounts, which log in one after another.
+    /// Number of accounts to cycle through.
     #[arg(long, default_value_t = Self::default().accounts)]
     pub accounts: usize,
     /// Number of concurrent logins.
     #[arg(long, default_value_t = Self::default().in_flight)]
     pub in_flight: usize,
-    /// Maximum logins per second. Default: as many as possible.
+    /// Maximum logins per second. Unlimited by default.
     #[arg(long)]
     pub rate: Option<u32>,
-    /// Also send presence and read the roster.
+    /// Also send initial presence and fetch the roster.
     #[arg(long)]
     pub available: bool,
-    /// Seconds to measure.
+    /// Measurement duration in seconds.
     #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: f64,
 }
@@ -41,7 +41,7 @@ impl Default for Login {
 }
 
 impl Login {
-    /// Every account logs in once as a warm-up, then the measurement starts.
+    /// Logs in every account once to warm up, then runs the measurement.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         let server = context.server;
         let mut cycles = LoginCycles::new(context, self.accounts, self.goal())?;
@@ -86,7 +86,7 @@ impl Login {
         })
     }
 
-    /// Returns whether login number `started` is due at the maximum rate.
+    /// Returns whether the rate limit allows another login after `started` logins in `elapsed`.
     fn is_due(&self, started: usize, elapsed: Duration) -> bool {
         self.rate.is_none_or(|rate| {
             let due = elapsed.as_micros() * u128::from(rate) / 1_000_000;

@@ -1,4 +1,4 @@
-//! Sessions that log in, reach their goal and log out at once.
+//! Short-lived sessions that disconnect as soon as they reach their goal.
 
 use super::{IN_FLIGHT, RunContext, TIMEOUT, ensure_no_failure};
 use crate::client::{Fleet, Goal, Sessions, Traffic};
@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 /// [`Traffic`] that closes each session when it is ready.
 #[derive(Debug, Default)]
 pub(super) struct CloseWhenReady {
+    /// Per account, the start time of its open session, if any.
     began: Vec<Option<Instant>>,
-    /// Latencies from the connection attempt to the goal.
+    /// Time from connecting until the goal is reached.
     pub(super) latency: Histogram,
 }
 
@@ -28,25 +29,25 @@ impl Traffic for CloseWhenReady {
     }
 }
 
-/// Decision whether another login starts.
+/// Whether to start another login.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Continue {
     /// Start one now.
     Yes,
-    /// Wait.
+    /// Check again later.
     NotYet,
-    /// Start no more.
+    /// Stop starting logins.
     No,
 }
 
 impl Continue {
-    /// Starts logins without delay, `enough` in total.
+    /// Allows logins without delay until `enough` have been started.
     pub(super) fn until(started: usize, enough: usize) -> Self {
         if started < enough { Self::Yes } else { Self::No }
     }
 }
 
-/// Login cycles of a limited number of accounts, one after another.
+/// Cycles through a fixed set of accounts, logging each one in and out.
 pub(super) struct LoginCycles<'a> {
     hub: Hub,
     pub(super) fleet: Fleet<'a, CloseWhenReady>,
@@ -70,8 +71,10 @@ impl<'a> LoginCycles<'a> {
         })
     }
 
-    /// Starts logins until `more` returns [`Continue::No`], and waits until all sessions have ended. `more` gets the
-    /// number of logins started so far. At most `in_flight` sessions run at the same time, and only one per account.
+    /// Starts logins until `more` returns [`Continue::No`], then waits for all sessions to close.
+    ///
+    /// The callback receives the number of logins started so far. At most `in_flight` sessions run concurrently, and at
+    /// most one per account.
     pub(super) fn run(&mut self, in_flight: usize, mut more: impl FnMut(usize) -> Continue) -> anyhow::Result<()> {
         let first = self.started;
         let mut last_progress = Instant::now();
@@ -91,7 +94,7 @@ impl<'a> LoginCycles<'a> {
                 last_progress = Instant::now();
             }
             if last_progress.elapsed() > TIMEOUT {
-                bail!("timeout: {} sessions neither fail nor end", self.started - before);
+                bail!("timed out waiting for {} sessions to finish", self.started - before);
             }
         }
         Ok(())

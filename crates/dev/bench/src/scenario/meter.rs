@@ -1,10 +1,10 @@
-//! Work of the server and of the load generator within a measurement.
+//! Measures the resources that the server and the load generator use over an interval.
 
 use crate::process::{Server, own_cpu};
 use crate::report::Report;
 use std::time::{Duration, Instant};
 
-/// A measurement that has begun.
+/// Resource counters captured at the start of a measurement.
 #[derive(Debug)]
 pub(super) struct Meter<'a> {
     server: &'a Server,
@@ -27,7 +27,7 @@ impl<'a> Meter<'a> {
         })
     }
 
-    /// Ends the measurement. The report has no other figures yet.
+    /// Returns a report with only the elapsed time and resource usage filled in.
     pub(super) fn stop(&self) -> anyhow::Result<Report> {
         let elapsed = self.began.elapsed();
         let each = self.server.cpu_of_each()?.into_iter().zip(&self.cpu);

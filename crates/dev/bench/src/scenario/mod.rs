@@ -1,4 +1,4 @@
-//! Scenarios: workloads with their measurements.
+//! Benchmark scenarios, and the session setup and teardown they share.
 
 pub mod chat;
 pub mod files;
@@ -17,17 +17,17 @@ use crate::wire::Hub;
 use anyhow::{Context as _, bail};
 use std::time::{Duration, Instant};
 
-/// Number of concurrent logins while a scenario is set up.
+/// Number of concurrent logins during scenario setup.
 const IN_FLIGHT: usize = 32;
-/// Timeout without any progress of the server.
+/// Maximum time to wait for the server to make progress.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for closing all sessions.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One of the scenarios.
+/// A workload to run against a server.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Scenario {
-    /// Logins: TCP, TLS, SCRAM, resource binding, end of the stream.
+    /// Repeated logins: TCP, TLS, SCRAM, resource binding and stream close.
     Login(login::Login),
     /// Idle sessions.
     Idle(idle::Idle),
@@ -35,12 +35,12 @@ pub enum Scenario {
     Chat(chat::Chat),
     /// Chat rooms (XEP-0045).
     Room(room::Room),
-    /// Upload or download of a file (XEP-0363).
+    /// File upload or download (XEP-0363).
     Files(files::Files),
 }
 
 impl Scenario {
-    /// Number of accounts that the scenario needs.
+    /// Returns the number of accounts that the scenario needs.
     #[must_use]
     pub fn accounts(&self) -> usize {
         match self {
@@ -52,7 +52,7 @@ impl Scenario {
         }
     }
 
-    /// Maximum number of sessions that are open at the same time.
+    /// Returns the maximum number of concurrent sessions.
     #[must_use]
     pub fn sessions(&self) -> usize {
         match self {
@@ -61,7 +61,7 @@ impl Scenario {
         }
     }
 
-    /// Runs the scenario.
+    /// Runs the scenario to completion and returns its measurements.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         match self {
             Self::Login(login) => login.run(context),
@@ -73,23 +73,23 @@ impl Scenario {
     }
 }
 
-/// The server under test, and state shared by several runs.
+/// The server under test, plus state that is reused across runs.
 #[derive(Debug)]
 pub struct RunContext<'a> {
-    /// The server under load.
+    /// Connection and login parameters.
     pub target: &'a Target,
-    /// Processes of the server.
+    /// The processes whose resource usage is measured.
     pub server: &'a Server,
-    /// Cache of derived password keys, kept between runs.
+    /// Cache of derived SCRAM keys.
     pub keys: &'a mut KeyCache,
 }
 
-/// Registers accounts 0 to `accounts` in-band (XEP-0077). Existing accounts are not changed.
+/// Registers accounts `0..accounts` in-band (XEP-0077), leaving existing ones unchanged.
 pub fn register(context: &mut RunContext<'_>, accounts: usize) -> anyhow::Result<()> {
     login_cycles::log_in_each_once(context, accounts, Goal::Register)
 }
 
-/// Logs accounts 0 to `accounts` in, a few at a time. Skips those that are logged in already.
+/// Logs in accounts `0..accounts`, a few at a time, skipping those already logged in.
 pub(crate) fn log_in_all<T: Traffic>(
     hub: &mut Hub,
     fleet: &mut Fleet<'_, T>,
@@ -110,13 +110,13 @@ pub(crate) fn log_in_all<T: Traffic>(
             last_progress = Instant::now();
         }
         if last_progress.elapsed() > TIMEOUT {
-            bail!("only {} of {accounts} sessions have logged in", fleet.reached);
+            bail!("timed out with only {} of {accounts} sessions logged in", fleet.reached);
         }
     }
     Ok(())
 }
 
-/// Handles events of all sessions for `how_long`.
+/// Drives the event loop for `how_long`.
 pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, how_long: Duration) -> anyhow::Result<()> {
     let end = Instant::now() + how_long;
     while let Some(left) = end.checked_duration_since(Instant::now()) {
@@ -128,7 +128,7 @@ pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, how_l
     Ok(())
 }
 
-/// Closes all streams properly. Otherwise a server that keeps running would have to clean up during the next scenario.
+/// Closes all streams gracefully so that the server's cleanup does not spill into the next scenario.
 pub(crate) fn close_all<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, accounts: usize) -> anyhow::Result<()> {
     fleet.run_action(hub, |_, sessions, out| {
         for account in 0..accounts {

@@ -1,4 +1,4 @@
-//! Timer for a fixed message rate, more precise than the milliseconds of an epoll timeout.
+//! Paces messages at a fixed rate, with finer resolution than epoll's millisecond timeout.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use crate::wire::Hub;
 /// Shortest timer interval. Messages that are due within one interval are sent together.
 const INTERVAL_MIN: Duration = Duration::from_micros(100);
 
-/// A fixed number of messages per second, evenly spread, independent of the server's speed.
+/// An open-loop pacer that spaces messages evenly, regardless of how fast the server responds.
 #[derive(Debug)]
 pub(super) struct SendTimer {
     ticker: Ticker,
@@ -28,7 +28,7 @@ impl SendTimer {
         })
     }
 
-    /// Number of messages that have become due since the last call.
+    /// Returns the number of messages that have become due since the last call.
     pub(super) fn due(&mut self) -> u64 {
         self.ticker.rearm();
         let nanos = self.began.elapsed().as_nanos() * u128::from(self.per_second);
@@ -73,7 +73,7 @@ enum Ticker {}
 #[cfg(not(target_os = "linux"))]
 impl Ticker {
     fn start(_hub: &mut Hub, _interval: Duration) -> anyhow::Result<Self> {
-        anyhow::bail!("sending at a fixed rate needs Linux")
+        anyhow::bail!("fixed-rate sending requires Linux")
     }
 
     fn rearm(&self) {

@@ -5,8 +5,8 @@ use super::{Hash, Keys};
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Cache of derived keys. Key derivation costs more than a whole login at the server, so each combination of password,
-/// salt and iterations is derived only once.
+/// Caches derived keys by hash, password, salt and iteration count, since one derivation costs more than the server
+/// spends on an entire login.
 #[derive(Debug, Default)]
 pub struct KeyCache(HashMap<(Hash, String, Vec<u8>, u32), Rc<Keys>>);
 
@@ -21,24 +21,24 @@ impl KeyCache {
     }
 }
 
-/// One authentication in progress.
+/// A SCRAM exchange in progress.
 #[derive(Debug)]
 pub struct Exchange {
     hash: Hash,
     first_bare: String,
 }
 
-/// Answer to a challenge, and the expected reply of the server.
+/// The client's response to a challenge.
 #[derive(Debug)]
 pub struct Answer {
-    /// `client-final-message`.
+    /// The `client-final-message` to send.
     pub message: String,
-    /// `server-final-message` of a server that knows the password.
+    /// The `server-final-message` that proves the server knows the password.
     pub expected: String,
 }
 
 impl Exchange {
-    /// Starts an exchange for `user`. The nonce must be new.
+    /// Starts an exchange for `user`. The nonce must not be reused.
     #[must_use]
     pub fn new(hash: Hash, user: &str, nonce: &str) -> Self {
         Self {
@@ -47,13 +47,13 @@ impl Exchange {
         }
     }
 
-    /// `client-first-message`, without channel binding.
+    /// Returns the `client-first-message`, without channel binding.
     #[must_use]
     pub fn first(&self) -> String {
         format!("n,,{}", self.first_bare)
     }
 
-    /// Answers `server-first-message`; `None` if it is invalid.
+    /// Computes the response to a `server-first-message`, or returns `None` if it is malformed.
     pub fn answer(&self, challenge: &str, password: &str, cache: &mut KeyCache) -> Option<Answer> {
         let nonce = field(challenge, 'r')?;
         let salt = decode(field(challenge, 's')?)?;
@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(exchange.first(), format!("n,,n=user,r={nonce}"));
         let answer = exchange
             .answer(challenge, "pencil", &mut KeyCache::default())
-            .expect("the challenge is complete");
+            .expect("challenge should be valid");
         assert_eq!(answer.message, last);
         assert_eq!(answer.expected, verifier);
     }

@@ -1,10 +1,10 @@
-//! The hash functions for SCRAM.
+//! Hash, HMAC and PBKDF2 primitives for SCRAM.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
-/// The hash function of a mechanism.
+/// The hash function underlying a SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Hash {
     /// SCRAM-SHA-1 (RFC 5802).
@@ -14,10 +14,10 @@ pub enum Hash {
 }
 
 impl Hash {
-    /// Both hash functions, the stronger one first.
+    /// All supported hash functions, strongest first.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha1];
 
-    /// Name of the SASL mechanism.
+    /// Returns the SASL mechanism name.
     #[must_use]
     pub fn mechanism(self) -> &'static str {
         match self {

@@ -1,9 +1,9 @@
-//! SCRAM messages: attributes of one letter, separated by commas (RFC 5802 §5.1).
+//! Helpers for SCRAM messages, which are comma-separated lists of `x=value` attributes (RFC 5802 §5.1).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// The value of attribute `name` in `message`.
+/// Returns the value of attribute `name` in `message`.
 pub(super) fn field(message: &str, name: char) -> Option<&str> {
     message
         .split(',')

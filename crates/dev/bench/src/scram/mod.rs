@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802, RFC 7677) without channel binding: the server side for the relay, which knows one password, and the
-//! client side for the load generator.
+//! SCRAM (RFC 5802, RFC 7677) without channel binding: a single-password server for the relay and a client for the load
+//! generator.
 
 pub mod client;
 mod hash;
@@ -8,7 +8,7 @@ pub mod server;
 
 pub use hash::Hash;
 
-/// Keys derived from a password, a salt and a number of iterations.
+/// Keys derived from a password, a salt and an iteration count.
 #[derive(Debug)]
 pub struct Keys {
     hash: Hash,
@@ -18,7 +18,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// RFC 5802 §3: derives `SaltedPassword` and the keys from it.
+    /// Derives the client, stored and server keys from `SaltedPassword` (RFC 5802 §3).
     #[must_use]
     pub fn derive(hash: Hash, password: &[u8], salt: &[u8], iterations: u32) -> Self {
         let salted = hash.salted_password(password, salt, iterations);
@@ -31,13 +31,13 @@ impl Keys {
         }
     }
 
-    /// `ClientKey XOR ClientSignature`. The operation is its own inverse, so both sides use it.
+    /// XORs `key` with `ClientSignature`, which turns `ClientKey` into `ClientProof` and vice versa.
     fn mask(&self, key: &[u8], auth_message: &[u8]) -> Vec<u8> {
         let signature = self.hash.sign(&self.stored, auth_message);
         key.iter().zip(signature).map(|(k, s)| k ^ s).collect()
     }
 
-    /// `ServerSignature`.
+    /// Computes `ServerSignature`.
     fn verifier(&self, auth_message: &[u8]) -> Vec<u8> {
         self.hash.sign(&self.server, auth_message)
     }

@@ -1,13 +1,13 @@
-//! Server side of SCRAM, for the relay. All users have the same password, and its keys are derived in advance.
+//! Server side of SCRAM, for the relay. All users share one password, whose keys are derived up front.
 
 use super::message::{decode, encode, field};
 use super::{Hash, Keys};
 
-/// Iterations of the key derivation. Only the client has to compute them.
+/// PBKDF2 iteration count. At login, only the client pays this cost.
 const ITERATIONS: u32 = 4096;
 const SALT: &[u8] = b"no secret at all";
 
-/// The common password with its keys for both mechanisms.
+/// Precomputed SHA-1 and SHA-256 credentials for the shared password.
 #[derive(Debug)]
 pub struct Password {
     sha1: Keys,
@@ -16,7 +16,7 @@ pub struct Password {
 }
 
 impl Password {
-    /// Derives the keys of `password`.
+    /// Derives the keys for both mechanisms, using a fixed salt.
     #[must_use]
     pub fn new(password: &str) -> Self {
         let keys = |hash| Keys::derive(hash, password.as_bytes(), SALT, ITERATIONS);
@@ -27,7 +27,7 @@ impl Password {
         }
     }
 
-    /// The keys as members of a JSON object, for importing accounts.
+    /// Renders the credentials as JSON object members (without braces) for `hearth account import`.
     #[must_use]
     pub fn to_json(&self) -> String {
         let member = |name: &str, keys: &Keys| {
@@ -54,7 +54,7 @@ impl Password {
     }
 }
 
-/// One authentication in progress.
+/// A SCRAM exchange in progress.
 #[derive(Debug)]
 pub struct Exchange {
     hash: Hash,
@@ -66,7 +66,7 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Reads `client-first-message`; `nonce` is the server's part of the nonce.
+    /// Parses the `client-first-message`. `nonce` is the server's part of the nonce.
     #[must_use]
     pub fn new(hash: Hash, first: &str, nonce: &str, password: &Password) -> Option<Self> {
         let bare = first.splitn(3, ',').nth(2)?;
@@ -82,13 +82,14 @@ impl Exchange {
         })
     }
 
-    /// `server-first-message`.
+    /// Returns the `server-first-message`.
     #[must_use]
     pub fn challenge(&self) -> &str {
         &self.transcript[self.challenge..]
     }
 
-    /// Checks `client-final-message`. Returns the user name and `server-final-message`, or `None` for a wrong password.
+    /// Verifies the `client-final-message`. Returns the username and the `server-final-message`, or `None` if the proof
+    /// is invalid.
     #[must_use]
     pub fn finish(self, last: &str, password: &Password) -> Option<(String, String)> {
         let keys = password.keys(self.hash);

@@ -1,41 +1,41 @@
-//! WebSocket frames (RFC 6455 §5.2) around the stanzas of a stream (RFC 7395). The stream is written and read as on
-//! TCP.
+//! WebSocket framing (RFC 6455 §5.2) for XMPP (RFC 7395), which lets the rest of the crate read and write the stream as
+//! it would over TCP.
 
 use crate::scan;
 use memchr::memchr3;
 
-/// First byte of a frame with a whole text message.
+/// First byte of an unfragmented text frame.
 const TEXT: u8 = 0x81;
-/// Bit of the second byte: the payload is masked.
+/// Mask bit in the second header byte.
 const MASKED: u8 = 0x80;
-/// Mask of the load generator. It changes nothing, which saves both sides the time for it.
+/// The load generator's masking key. An all-zero key is a no-op, so both sides can skip masking.
 const MASK: [u8; 4] = [0; 4];
-/// Longest header: two bytes, a length of eight, and a mask.
+/// Maximum header size: two fixed bytes, a 64-bit length and a masking key.
 const HEADER_MAX: usize = 14;
 
-/// Sender of frames.
+/// The side of the connection that sends a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sender {
-    /// Its frames are masked.
+    /// Sends masked frames.
     Client,
-    /// Its frames are not.
+    /// Sends unmasked frames.
     Server,
 }
 
-/// Finds the texts in the frames of a connection. It answers no pings: measurements are shorter than the timeouts of
-/// servers.
+/// An incremental decoder that extracts text payloads. Pings are ignored, since measurements finish before servers time
+/// out.
 #[derive(Debug, Default)]
 pub(super) struct FrameReader {
     header: [u8; HEADER_MAX],
-    /// Number of known bytes of the header.
+    /// Header bytes received so far.
     known: usize,
-    /// Bytes of the payload that are still to come.
+    /// Payload bytes left in the current frame.
     remaining: usize,
     is_text: bool,
 }
 
 impl FrameReader {
-    /// Passes the texts in `bytes` to `text`, in pieces.
+    /// Decodes `bytes` and passes each chunk of text payload to `text`.
     pub(super) fn read(&mut self, mut bytes: &[u8], mut text: impl FnMut(&[u8])) {
         while let Some(first) = bytes.first() {
             if self.remaining > 0 {
@@ -51,7 +51,7 @@ impl FrameReader {
             self.known += 1;
             bytes = &bytes[1..];
             if let Some(length) = payload_length(&self.header[..self.known]) {
-                // Types 0 and 1 are texts, the others close the connection or check it.
+                // Keep opcodes 0 (continuation) and 1 (text), and skip close, ping and pong.
                 self.is_text = self.header[0] & 0x0f <= 1;
                 self.remaining = length;
                 self.known = 0;
@@ -60,7 +60,7 @@ impl FrameReader {
     }
 }
 
-/// Length of the payload after this header; `None` if the header is incomplete.
+/// Returns the payload length, or `None` if the header is incomplete.
 fn payload_length(header: &[u8]) -> Option<usize> {
     let (second, rest) = header.get(1..)?.split_first()?;
     let more = match second & !MASKED {
@@ -79,7 +79,7 @@ fn payload_length(header: &[u8]) -> Option<usize> {
     Some(rest[..more].iter().fold(0, add))
 }
 
-/// Writes the items of a stream as text messages. Each is a document of its own, so it declares its namespaces.
+/// Writes each stream item as a text frame, adding the namespace declarations that make it a standalone document.
 pub(super) fn write(stream: &[u8], sender: Sender, frames: &mut Vec<u8>) {
     let mut rest = stream;
     while let Some(length) = scan::item(rest) {
@@ -98,7 +98,7 @@ pub(super) fn write(stream: &[u8], sender: Sender, frames: &mut Vec<u8>) {
             [b'<', b'm' | b'i' | b'p', ..] if scan::attribute(item, b"xmlns").is_none() => {
                 declare(item, b" xmlns='jabber:client'", sender, frames);
             }
-            // The XML declaration, and white space.
+            // Drop the XML declaration and whitespace.
             [b'<', b'?', ..] => {}
             [b'<', ..] => frame(&[item], sender, frames),
             _ => {}
@@ -106,7 +106,7 @@ pub(super) fn write(stream: &[u8], sender: Sender, frames: &mut Vec<u8>) {
     }
 }
 
-/// The stream header as an element (RFC 7395 §3.4).
+/// Converts a stream header to an `<open/>` element (RFC 7395 §3.4).
 fn open(header: &[u8]) -> Vec<u8> {
     let mut open = b"<open xmlns='urn:ietf:params:xml:ns:xmpp-framing' version='1.0'".to_vec();
     for name in ["to", "id"] {
@@ -120,7 +120,7 @@ fn open(header: &[u8]) -> Vec<u8> {
     open
 }
 
-/// Writes an element with one more declaration after its name.
+/// Frames an element, inserting a namespace declaration after its tag name.
 fn declare(element: &[u8], declaration: &[u8], sender: Sender, frames: &mut Vec<u8>) {
     let end = memchr3(b' ', b'/', b'>', element).unwrap_or(element.len());
     frame(&[&element[..end], declaration, &element[end..]], sender, frames);
@@ -151,7 +151,7 @@ fn frame(parts: &[&[u8]], sender: Sender, frames: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
-    /// The texts of these frames, which arrive in pieces of this size.
+    /// Decodes `frames` in chunks of `size` bytes and returns the concatenated text.
     fn texts(frames: &[u8], size: usize) -> String {
         let (mut reader, mut texts) = (FrameReader::default(), Vec::new());
         for piece in frames.chunks(size) {

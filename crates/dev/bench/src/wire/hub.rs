@@ -1,4 +1,4 @@
-//! The event loop.
+//! The mio event loop and its callback interface.
 
 use super::frames::Sender;
 use super::reader::{ReadOutcome, Reader};
@@ -17,49 +17,50 @@ use std::time::Duration;
 const INPUT_LENGTH: usize = 256 << 10;
 /// Maximum number of events per round.
 const EVENTS: usize = 1024;
-/// First token of the listeners; lower ones are connections.
+/// Lower tokens are connection slots.
 const LISTENERS: usize = usize::MAX / 2;
+/// The highest tokens are reserved for timers and wakers.
 const OTHER_SOURCES: usize = usize::MAX - 16;
 
-/// Next action on a connection after a stanza.
+/// The action to take on a connection after a callback returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Handle the next stanza.
+    /// Keep reading.
     Continue,
-    /// Write the pending data, then start TLS.
+    /// Flush pending output, then start TLS.
     Secure,
-    /// Write the pending data, then use WebSocket frames in both directions. This side is the given one.
+    /// Flush pending output, then switch to WebSocket framing, acting as the given side.
     Frames(Sender),
-    /// Write the pending data, then close the connection.
+    /// Flush pending output, then close the connection.
     Close,
 }
 
-/// Handler for the events of a [`Hub`].
+/// Callbacks for [`Hub`] events.
 pub trait Handler {
-    /// A connection is established: accepted by the listener with this number, or opened by [`Hub::connect`] (then
-    /// `listener` is `None`).
+    /// Called when a connection is established. `listener` is the index of the accepting listener, or `None` for
+    /// connections from [`Hub::connect`].
     fn connected(&mut self, slot: usize, listener: Option<usize>, out: &mut Writers) -> Next;
 
-    /// Creates the TLS state of a connection after [`Next::Secure`].
+    /// Creates the connection's TLS state in response to [`Next::Secure`].
     fn tls(&mut self, slot: usize) -> Result<Tls, rustls::Error>;
 
-    /// The TLS handshake is complete.
+    /// Called when the TLS handshake completes.
     fn secured(&mut self, slot: usize, out: &mut Writers);
 
-    /// From now on the connection uses frames, after [`Next::Frames`].
+    /// Called once [`Next::Frames`] has taken effect.
     fn framed(&mut self, _slot: usize, _out: &mut Writers) {}
 
-    /// A stanza, a stream header, another element, or whitespace.
+    /// Called for each stream header, top-level element or run of whitespace.
     fn item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next;
 
-    /// The connection is closed; its slot will be reused.
+    /// Called after a connection closes. Its slot may then be reused.
     fn closed(&mut self, slot: usize, out: &mut Writers);
 
-    /// An event source other than a connection is ready; `number` is that of [`Hub::watch`].
+    /// Called when a source registered with [`Hub::watch`] becomes ready, with the number it was registered under.
     fn woken(&mut self, _number: usize, _out: &mut Writers) {}
 }
 
-/// All connections of a thread.
+/// An event loop that owns all of a thread's connections, each identified by a slot index.
 pub struct Hub {
     poll: Poll,
     events: Option<Events>,
@@ -71,7 +72,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Creates a hub without connections.
+    /// Creates a hub with no listeners or connections.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             poll: Poll::new()?,
@@ -84,7 +85,7 @@ impl Hub {
         })
     }
 
-    /// Accepts connections at `listener`; returns its number.
+    /// Starts accepting connections on `listener` and returns its index.
     pub fn listen(&mut self, mut listener: TcpListener) -> io::Result<usize> {
         let number = self.listeners.len();
         let token = Token(LISTENERS + number);
@@ -95,7 +96,7 @@ impl Hub {
         Ok(number)
     }
 
-    /// Also waits for `source` to become readable; `number` must be below 16.
+    /// Registers an additional event source, such as a timer. `number` must be less than 16.
     pub fn watch(&mut self, source: &mut impl Source, number: usize) -> io::Result<()> {
         let token = Token(OTHER_SOURCES + number);
         self.poll.registry().register(source, token, Interest::READABLE)
@@ -106,7 +107,7 @@ impl Hub {
         Waker::new(self.poll.registry(), Token(OTHER_SOURCES + number))
     }
 
-    /// Adds a socket that is still connecting; returns its slot.
+    /// Registers a socket that is still connecting and returns its slot.
     pub fn connect(&mut self, mut socket: TcpStream) -> io::Result<usize> {
         let entry = self.readers.vacant_entry();
         let slot = entry.key();
@@ -117,21 +118,21 @@ impl Hub {
         Ok(slot)
     }
 
-    /// Write buffers, for data that is not an answer to a stanza.
+    /// Returns the write buffers, for sending from outside a callback.
     pub fn writers(&mut self) -> &mut Writers {
         &mut self.writers
     }
 
-    /// Number of connections.
+    /// Returns the number of open connections.
     #[must_use]
     pub fn connections(&self) -> usize {
         self.readers.len()
     }
 
-    /// Waits for events (at most `timeout`), handles them and writes the answers.
+    /// Runs one iteration: waits up to `timeout` for events, dispatches them and flushes the output.
     pub fn round(&mut self, handler: &mut impl Handler, timeout: Option<Duration>) -> io::Result<()> {
         self.flush(handler);
-        let mut events = self.events.take().expect("rounds are not nested");
+        let mut events = self.events.take().expect("event loop is not reentrant");
         let polled = self.poll.poll(&mut events, timeout);
         for event in &events {
             match event.token().0 {
@@ -156,7 +157,7 @@ impl Hub {
     }
 
     fn accept(&mut self, handler: &mut impl Handler, listener: usize) {
-        // An error means that no connection is waiting, or that a client has gone. The next event continues here.
+        // An error means that the backlog is empty or a client aborted. Accepting resumes on the next event.
         while let Ok((socket, _)) = self.listeners[listener].accept() {
             let entry = self.readers.vacant_entry();
             let slot = entry.key();
@@ -180,7 +181,7 @@ impl Hub {
             return;
         };
         if reader.connected {
-            // Every event reports a writable socket; it matters only if the last write was incomplete.
+            // Every event reports writability, which matters only after a partial write.
             if self.writers.get(slot).is_blocked {
                 self.writers.get(slot).is_blocked = false;
                 self.writers.mark_dirty(slot);
@@ -220,7 +221,7 @@ impl Hub {
         }
     }
 
-    /// Sends TLS handshake messages, and reports the end of the handshake.
+    /// Queues outgoing TLS handshake messages and notifies the handler once the handshake completes.
     fn after_handshake(&mut self, handler: &mut impl Handler, slot: usize) {
         if !self.output.as_slice().is_empty() {
             let writer = self.writers.get(slot);
@@ -295,13 +296,13 @@ impl Hub {
     }
 
     fn remove(&mut self, handler: &mut impl Handler, slot: usize) {
-        // Dropping the socket also removes it from the poll.
+        // Dropping the socket also deregisters it.
         self.readers.remove(slot);
         self.writers.reset(slot);
         handler.closed(slot, &mut self.writers);
     }
 
-    /// The address of a listener.
+    /// Returns a listener's local address.
     pub fn address(&self, listener: usize) -> io::Result<SocketAddr> {
         self.listeners[listener].local_addr()
     }

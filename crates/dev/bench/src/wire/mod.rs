@@ -1,7 +1,7 @@
-//! Event loop for many connections on one thread, used by the relay and the load generator.
+//! A single-threaded event loop, shared by the relay and the load generator.
 //!
-//! One round of the [`Hub`] waits for events, reads from every ready socket, and passes each stanza to the handler. At
-//! its end it writes once to every socket with new data. There are no tasks, channels or locks.
+//! In each round, the [`Hub`] polls for events, reads from every ready socket, passes each stanza to the handler, and
+//! finally writes once to every socket with pending output. There are no tasks, channels or locks.
 
 mod frames;
 mod hub;

@@ -8,19 +8,19 @@ use crate::scan;
 use mio::net::TcpStream;
 use std::io::{self, Read};
 
-/// A socket with its TLS state and incomplete input.
+/// A socket, its TLS state and any partially received input.
 pub(super) struct Reader {
     pub(super) socket: TcpStream,
     pub(super) tls: Option<Tls>,
-    /// Frames around the stream, on a WebSocket.
+    /// Frame decoder, present on WebSocket connections.
     frames: Option<FrameReader>,
-    /// The connection is established.
+    /// Whether the TCP connection is established.
     pub(super) connected: bool,
-    /// The TLS handshake has been reported to the handler.
+    /// Whether the handler has been notified that the TLS handshake completed.
     pub(super) secured: bool,
-    /// Start of an incomplete TLS record.
+    /// Buffered bytes of an incomplete TLS record.
     record: Vec<u8>,
-    /// Start of an incomplete stanza.
+    /// Buffered bytes of an incomplete stanza.
     stanza: Vec<u8>,
 }
 
@@ -49,8 +49,8 @@ impl Reader {
         }
     }
 
-    /// Reads once into `input`, and passes every complete item to `each`, which returns whether to continue. TLS
-    /// handshake messages are written to `output`.
+    /// Performs one read into `input` and passes each complete item to `each`, stopping unless it returns
+    /// `Next::Continue`. TLS handshake messages are written to `output`.
     pub(super) fn read(
         &mut self,
         input: &mut [u8],
@@ -101,20 +101,20 @@ impl Reader {
         Ok((read, next))
     }
 
-    /// Starts TLS. Plain text received before the handshake is dropped.
+    /// Starts TLS, discarding any plaintext buffered before the handshake.
     pub(super) fn start_tls(&mut self, tls: Tls) {
         self.stanza = Vec::new();
         self.tls = Some(tls);
     }
 
-    /// Expects frames from now on. The peer waits for this side before it sends any.
+    /// Switches to WebSocket framing. No frames can be buffered yet, because the peer waits for us before sending any.
     pub(super) fn start_frames(&mut self) {
         self.stanza = Vec::new();
         self.frames = Some(FrameReader::default());
     }
 }
 
-/// Splits `kept` followed by `bytes` into items. An incomplete item remains in `kept`.
+/// Splits `kept` followed by `bytes` into items, leaving any incomplete tail in `kept`.
 fn split(kept: &mut Vec<u8>, bytes: &[u8], each: &mut impl FnMut(&[u8]) -> Next) -> Next {
     if kept.is_empty() {
         let (used, next) = items(bytes, each);
@@ -140,7 +140,7 @@ fn items(bytes: &[u8], each: &mut impl FnMut(&[u8]) -> Next) -> (usize, Next) {
     (used, Next::Continue)
 }
 
-/// Replaces the incomplete input. Idle connections use no memory for it.
+/// Stores `rest` for the next read. If it is empty, frees the buffer so that idle connections hold no memory.
 fn keep(kept: &mut Vec<u8>, rest: &[u8]) {
     if rest.is_empty() {
         if kept.capacity() > 0 {
@@ -168,7 +168,7 @@ mod tests {
                     Next::Continue
                 });
             }
-            assert_eq!(found.len(), 5, "split into pieces of {size} bytes");
+            assert_eq!(found.len(), 5, "chunk size {size}");
             assert_eq!(found.concat(), stream);
             assert_eq!(kept.capacity(), 0);
         }

@@ -1,4 +1,4 @@
-//! Reusable output buffer. Its memory is initialised only once and grows when needed.
+//! A reusable output buffer that grows on demand and zeroes its memory only once.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ impl Scratch {
         self.filled += bytes.len();
     }
 
-    /// Lets `write` fill up to `space` bytes; it returns the number of bytes written.
+    /// Reserves `space` bytes and passes them to `write`, which returns how many it used.
     pub(super) fn fill<E>(&mut self, space: usize, write: impl FnOnce(&mut [u8]) -> Result<usize, E>) -> Result<(), E> {
         let range = self.reserve(space);
         self.filled += write(&mut self.bytes[range])?;

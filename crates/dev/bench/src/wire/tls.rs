@@ -1,4 +1,4 @@
-//! TLS without buffers per connection: rustls decrypts and encrypts in memory that all connections of the thread share.
+//! Wraps the unbuffered rustls API so that all connections on a thread share their TLS buffers.
 
 use super::scratch::Scratch;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
@@ -8,10 +8,10 @@ use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::ServerName;
 use std::sync::Arc;
 
-/// Overhead of a record: header, content type and authentication tag.
+/// Per-record overhead: header, content type and authentication tag.
 const RECORD_OVERHEAD: usize = 5 + 1 + 16;
 const RECORD_LENGTH: usize = 16 << 10;
-/// Maximum length of a handshake record that is written here.
+/// Buffer space reserved for one outgoing handshake record.
 const HANDSHAKE_SPACE: usize = 18 << 10;
 
 /// TLS state of a connection.
@@ -24,9 +24,9 @@ pub enum Tls {
 
 /// Result of processing input.
 pub(super) struct Received {
-    /// Number of processed bytes; the rest is an incomplete record.
+    /// Bytes consumed. The remainder is an incomplete record.
     pub(super) used: usize,
-    /// The peer has closed the TLS connection.
+    /// Whether the peer has closed the TLS connection.
     pub(super) closed: bool,
 }
 
@@ -50,7 +50,7 @@ impl Tls {
         }
     }
 
-    /// Decrypts `input`: passes application data to `plain`, and writes handshake messages to `output`.
+    /// Decrypts `input`, passing application data to `plain` and writing handshake messages to `output`.
     pub(super) fn receive(
         &mut self,
         input: &mut [u8],
@@ -63,7 +63,7 @@ impl Tls {
         }
     }
 
-    /// Encrypts `plain` to `output`, after pending handshake messages.
+    /// Writes any pending handshake messages to `output`, followed by the encryption of `plain`.
     pub(super) fn send(&mut self, plain: &[u8], output: &mut Scratch) -> Result<(), rustls::Error> {
         match self {
             Self::Server(connection) => send(connection.as_mut(), plain, output),
@@ -72,7 +72,7 @@ impl Tls {
     }
 }
 
-/// Common interface of rustls' client and server connections, which have no common trait for it.
+/// Abstracts over client and server connections, since rustls has no shared trait for `process_tls_records`.
 trait Records {
     type Data;
 

@@ -1,4 +1,4 @@
-//! Output side of the connections. Each socket gets all its data of one round in a single write.
+//! Output side of the connections. Everything queued for a socket during one round is coalesced into a single write.
 
 use super::frames::{self, Sender};
 use super::scratch::Scratch;
@@ -6,35 +6,35 @@ use super::tls::Tls;
 use mio::net::TcpStream;
 use std::io::{self, Write};
 
-/// Pending output of one connection.
+/// Pending output for one connection.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
-    /// Plain text of this round.
+    /// Plaintext queued during this round.
     outbox: Vec<u8>,
     /// Encoded bytes that the socket has not accepted yet.
     pub(super) unsent: Vec<u8>,
-    /// The socket's send buffer is full.
+    /// Whether the socket's send buffer is full.
     pub(super) is_blocked: bool,
-    /// Write frames, on a WebSocket.
+    /// Our side of the WebSocket, or `None` if the connection is unframed.
     pub(super) frames: Option<Sender>,
-    /// Close the connection when everything is written.
     pub(super) closes: bool,
     is_dirty: bool,
 }
 
-/// Pending output of all connections, by slot.
+/// Pending output for all connections, indexed by slot.
 #[derive(Debug, Default)]
 pub struct Writers {
     list: Vec<Writer>,
     dirty: Vec<usize>,
-    /// Unused buffers for reuse. There are as many as connections written to in one round, not one for each connection.
+    /// Buffer pool. Its size scales with the connections written to per round, not with the total number of
+    /// connections.
     unused_buffers: Vec<Vec<u8>>,
-    /// Buffer for frames, for one connection after another.
+    /// Scratch space for WebSocket framing, shared by all connections.
     framed: Vec<u8>,
 }
 
 impl Writers {
-    /// Returns the buffer for `slot`. It is written at the end of the round.
+    /// Returns the output buffer for `slot`, which is flushed at the end of the round.
     pub fn to(&mut self, slot: usize) -> &mut Vec<u8> {
         self.mark_dirty(slot);
         let outbox = &mut self.list[slot].outbox;
@@ -46,13 +46,13 @@ impl Writers {
         outbox
     }
 
-    /// Closes the connection of `slot` when everything is written.
+    /// Closes the connection in `slot` once its output has been flushed.
     pub fn close(&mut self, slot: usize) {
         self.mark_dirty(slot);
         self.list[slot].closes = true;
     }
 
-    /// Marks `slot` to be written at the end of the round.
+    /// Schedules `slot` to be flushed at the end of the round.
     pub(super) fn mark_dirty(&mut self, slot: usize) {
         let writer = &mut self.list[slot];
         if !writer.is_dirty {
@@ -80,14 +80,14 @@ impl Writers {
         &mut self.list[slot]
     }
 
-    /// Returns a slot with new output, and clears its mark.
+    /// Pops the next slot that needs flushing.
     pub(super) fn next_dirty(&mut self) -> Option<usize> {
         let slot = self.dirty.pop()?;
         self.list[slot].is_dirty = false;
         Some(slot)
     }
 
-    /// Writes the pending output of `slot`, as far as the socket accepts it.
+    /// Writes as much of the pending output for `slot` as the socket accepts.
     pub(super) fn flush(
         &mut self,
         slot: usize,

@@ -1,9 +1,9 @@
-//! Runs `bench archive` with a small archive in real servers. Checks that every query finds its messages, never the speed.
+//! Runs `bench archive` against real servers with a small archive. Checks query results, not performance.
 
 use crate::support::{BENCH, server};
 use std::process::Command;
 
-/// Number of queries, on two databases.
+/// Twelve queries on each of two databases.
 const QUERIES: usize = 2 * 12;
 
 #[test]
@@ -15,7 +15,7 @@ fn every_query_finds_its_messages() {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{table}{errors}");
     assert!(!table.contains("failed"), "{table}{errors}");
-    for figure in ["CPU µs each", "last one ms"] {
+    for figure in ["CPU µs/op", "max latency ms"] {
         let lines = table.lines().filter(|line| line.trim_start().starts_with(figure));
         assert_eq!(lines.count(), QUERIES, "{figure}\n{table}");
     }

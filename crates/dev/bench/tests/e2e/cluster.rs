@@ -1,55 +1,55 @@
-//! Runs a small `bench cluster` with real servers on a real PostgreSQL. Checks that every figure exists, never its
+//! Runs a scaled-down `bench cluster` against real nodes and PostgreSQL. Checks that every metric is reported, not its
 //! value.
 
 use crate::support::{BENCH, server};
 use std::process::Command;
 
-/// Parts of the table, with their figures and the number of columns that have a value.
+/// Expected table sections, each with its metrics and the number of columns that should have a value.
 const PARTS: &[(&str, &[(&str, usize)])] = &[
-    ("idle", &[("CPU µs a second", 2)]),
+    ("idle", &[("CPU µs/s", 2)]),
     ("chat over TLS between nodes, acknowledged, 100/s, no-store", CHAT),
-    ("chat over TLS between nodes, acknowledged, 100/s, kept", CHAT),
+    ("chat over TLS between nodes, acknowledged, 100/s, stored", CHAT),
     ("chat over TLS between nodes, saturated", CHAT),
-    ("rooms of 8 people", CHAT),
-    ("1 room of 8 people", CHAT),
-    ("1 room of 8 people", ROOM),
+    ("rooms of 8 occupants", CHAT),
+    ("1 room of 8 occupants", CHAT),
+    ("1 room of 8 occupants", ROOM),
     (
         "login over TLS",
-        &[("each second", 2), ("bind p50 µs", 2), ("bind p99 µs", 2)],
+        &[("ops/s", 2), ("bind p50 µs", 2), ("bind p99 µs", 2)],
     ),
     ("session changes in the log, one", LOG),
     ("session changes in the log, 64", LOG),
-    ("directory", &[("bytes each", 1)]),
+    ("directory", &[("bytes/session", 1)]),
     (
         "3 logins with 3 contacts each",
-        &[("last one ms", 2), ("CPU µs each", 2)],
+        &[("max latency ms", 2), ("CPU µs/op", 2)],
     ),
-    ("kill -9 of a junior", KILLED),
-    ("kill -9 of the senior", KILLED),
-    ("10 clients of a killed node", &[("all back ms", 1), ("p99 µs", 1)]),
+    ("kill -9 of a follower", KILLED),
+    ("kill -9 of the leader", KILLED),
+    ("10 clients of a killed node", &[("all reconnected ms", 1), ("p99 µs", 1)]),
 ];
 const CHAT: &[(&str, usize)] = &[
-    ("CPU µs each", 2),
+    ("CPU µs/op", 2),
     ("p50 µs", 2),
     ("p99 µs", 2),
-    ("lost/twice/disordered", 2),
+    ("lost/dup/reordered", 2),
 ];
 const ROOM: &[(&str, usize)] = &[
     ("last recipient ms", 2),
     ("all joined ms", 2),
-    ("one join ms", 2),
-    ("one leave ms", 2),
+    ("join ms", 2),
+    ("leave ms", 2),
 ];
-const LOG: &[(&str, usize)] = &[("each second", 2), ("CPU µs each", 2), ("p50 µs", 2), ("p99 µs", 2)];
-const KILLED: &[(&str, usize)] = &[("directories ms", 1), ("last one ms", 1)];
+const LOG: &[(&str, usize)] = &[("ops/s", 2), ("CPU µs/op", 2), ("p50 µs", 2), ("p99 µs", 2)];
+const KILLED: &[(&str, usize)] = &[("session cleanup ms", 1), ("max latency ms", 1)];
 
-/// Lines of the table that belong to a part.
+/// Returns the rows under the heading that starts with `part`.
 fn lines_of<'a>(table: &'a str, part: &str) -> Vec<&'a str> {
     let lines = table.lines().skip_while(|line| !line.starts_with(part)).skip(1);
     lines.take_while(|line| line.starts_with("  ")).collect()
 }
 
-/// Number of servers with a value for a figure. Counts the first two columns, not the ratio and the target.
+/// Counts the populated value columns for a metric, ignoring the ratio and the target.
 fn values(lines: &[&str], figure: &str) -> usize {
     let line = lines.iter().find_map(|line| line.trim_start().strip_prefix(figure));
     let words = line.unwrap_or_default().split_whitespace();
@@ -96,13 +96,13 @@ fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
     }
 }
 
-/// The benchmark fails if a client stays out, or if the others lose a message.
+/// The benchmark itself fails if a client cannot reconnect or the background chat loses a message.
 #[test]
 fn all_clients_of_a_killed_node_come_back_at_once_while_others_chat() {
     let herd = std::env::var("HEARTH_CLUSTER_HERD").unwrap_or_else(|_| "300".to_owned());
-    let table = run(&["cluster", "--only", "come back", "--herd", &herd]);
+    let table = run(&["cluster", "--only", "reconnect", "--herd", &herd]);
     assert_eq!(
-        values(&lines_of(&table, &format!("{herd} clients")), "all back ms"),
+        values(&lines_of(&table, &format!("{herd} clients")), "all reconnected ms"),
         1,
         "{table}"
     );
@@ -129,7 +129,7 @@ fn growth_has_every_figure_for_every_size() {
     }
 }
 
-/// Runs the benchmark, and returns its table.
+/// Runs the benchmark and returns its results table.
 fn run(arguments: &[&str]) -> String {
     let output = Command::new(BENCH)
         .args(arguments)

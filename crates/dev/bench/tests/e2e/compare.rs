@@ -1,4 +1,4 @@
-//! Runs `bench compare`. Instead of Hearth it uses a script with Hearth's command line that starts the relay.
+//! Runs `bench compare` with a stub that mimics Hearth's command line but starts the relay.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_bench");
 
-/// Creates the script. It reads accounts from standard input, or serves at the configured addresses.
+/// Writes the stub script, which supports `account import` and `run`, and returns its path.
 fn fake_hearth(directory: &Path) -> String {
     let program = directory.join("hearth");
     let script = format!(

@@ -1,6 +1,6 @@
 //! Runs each benchmark at a small size and checks its report.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod archive;
 mod cluster;

@@ -1,5 +1,4 @@
-//! Runs the scenarios of chat rooms and files between the relay and the load generator. Checks the traffic, never the
-//! speed.
+//! Runs the room and file transfer scenarios against the relay. Checks correctness, not performance.
 
 use bench::client::{Accounts, Security, Target};
 use bench::process::Server;
@@ -52,7 +51,7 @@ fn everybody_in_a_room_gets_every_message_once() {
 
 #[test]
 fn the_relay_names_an_address_for_uploads() {
-    // The relay does not know a server for files, so the address has no host.
+    // No upload base URL is configured, so the slot contains only a path.
     let error = run_with_relay(&Scenario::Files(Files::default())).unwrap_err();
-    assert!(format!("{error:#}").contains("\"/bench\" is no address"), "{error:#}");
+    assert!(format!("{error:#}").contains("\"/bench\" is not a plain HTTP URL"), "{error:#}");
 }

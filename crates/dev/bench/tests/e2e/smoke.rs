@@ -1,5 +1,5 @@
-//! Runs every scenario between the relay and the load generator, over every kind of connection. Checks the traffic,
-//! never the speed.
+//! Runs the chat, login and idle scenarios against the relay, covering every transport. Checks correctness, not
+//! performance.
 
 use bench::client::{Accounts, Security, Target};
 use bench::process::Server;

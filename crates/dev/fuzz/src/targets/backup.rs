@@ -1,11 +1,12 @@
-//! `hearth restore`: the reader of backups, and the restore of tables and uploaded files.
+//! Fuzzes `hearth restore`: parsing a backup, then restoring its tables and uploaded files.
 //!
-//! The input has the entries of a backup, each after a line `=== NAME`. The target packs them, and adds the hash. An
-//! entry named `bytes` goes into the tar archive as it is. An input without entries is the file itself.
+//! The input lists backup entries, each introduced by a `=== NAME` line. The target packs them and appends the
+//! checksum. An entry named `bytes` is copied into the tar stream verbatim, and an input with no entries is used as the
+//! backup file itself.
 //!
-//! Rules:
-//! - A restore that fails does not change the database. After one that succeeds, the database opens.
-//! - Nothing is written outside the directory for uploaded files.
+//! Invariants:
+//! - A failed restore leaves the database unchanged, and a successful one produces a database that opens.
+//! - No uploaded file is written outside the upload directory.
 
 use std::{fs, io::Write, path::Path, sync::Arc};
 
@@ -19,23 +20,23 @@ use uploads::{Files, KeyReply, Parts, SigningKey};
 
 use crate::{runtime, script};
 
-/// Size of a header of tar. Contents are padded to a multiple of it.
+/// Tar block size. Headers take one block, and contents are padded to a block boundary.
 const BLOCK: usize = 512;
-/// The only host of the database before the restore.
+/// The only host in the database before the restore.
 const FORMER_HOST: &str = "former.example";
 
 struct NoKey;
 
 /// Returns whether tables and files were restored.
 pub(crate) fn run(input: &[u8]) -> bool {
-    let folder = tempfile::tempdir().expect("there is a place for temporary files");
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let (entries, path) = (script::files(input), folder.path().join("backup"));
     let file = if entries.is_empty() {
         input.to_vec()
     } else {
         pack(&entries)
     };
-    fs::write(&path, file).expect("the file is written");
+    fs::write(&path, file).expect("failed to write the backup file");
     let Ok(backup) = BackupFile::open(&path) else {
         return false;
     };
@@ -43,27 +44,27 @@ pub(crate) fn run(input: &[u8]) -> bool {
         time.stop();
         restore(&backup, folder.path()).await
     });
-    for entry in fs::read_dir(folder.path()).expect("the folder is there") {
-        let name = entry.expect("the folder can be read").file_name();
+    for entry in fs::read_dir(folder.path()).expect("failed to list the directory") {
+        let name = entry.expect("failed to read a directory entry").file_name();
         let is_known = ["backup", "database", "files"].iter().any(|known| name == *known);
-        assert!(is_known, "the restore has written {name:?}");
+        assert!(is_known, "restore wrote unexpected file {name:?}");
     }
     is_restored
 }
 
 async fn restore(backup: &BackupFile, folder: &Path) -> bool {
     let options = Options::new(format!("sqlite:{}", folder.join("database/hearth.db").display()));
-    let storage = Storage::open(&options).await.expect("a new database opens");
-    storage.hosts().seed(&[FORMER_HOST]).await.expect("it takes a host");
-    storage.close().await.expect("it closes");
+    let storage = Storage::open(&options).await.expect("failed to create the database");
+    storage.hosts().seed(&[FORMER_HOST]).await.expect("failed to seed the host");
+    storage.close().await.expect("failed to close the database");
 
     let restored = backup.restore_tables(&options, true).await;
     let storage = Storage::open(&options)
         .await
-        .expect("the database opens after a restore");
+        .expect("failed to open the database after the restore");
     let is_restored = if let Err(error) = restored {
-        let host = storage.hosts().find(FORMER_HOST).await.expect("the database answers");
-        assert!(host.is_some(), "a failed restore has changed the database: {error}");
+        let host = storage.hosts().find(FORMER_HOST).await.expect("failed to look up the host");
+        assert!(host.is_some(), "failed restore modified the database: {error}");
         false
     } else {
         let files = Files::new(Parts {
@@ -72,11 +73,11 @@ async fn restore(backup: &BackupFile, folder: &Path) -> bool {
             signing_key: Arc::new(NoKey),
             public_url: Arc::new(PublicUrl::new(None)),
             directory: folder.join("files"),
-            tls: Arc::new(|| Err("there is no network here".to_owned())),
+            tls: Arc::new(|| Err("networking is disabled".to_owned())),
         });
         backup.restore_files(&storage, &files).await.is_ok()
     };
-    storage.close().await.expect("the database closes");
+    storage.close().await.expect("failed to close the database");
     is_restored
 }
 
@@ -91,11 +92,11 @@ fn pack(entries: &[(String, Vec<u8>)]) -> Vec<u8> {
     let hash = HEXLOWER.encode(&Sha256::digest(&archive));
     archive.extend(entry("sha256", hash.as_bytes()));
     let mut gzip = GzEncoder::new(Vec::new(), Compression::none());
-    gzip.write_all(&archive).expect("writing to a vector does not fail");
-    gzip.finish().expect("writing to a vector does not fail")
+    gzip.write_all(&archive).expect("writing to a Vec cannot fail");
+    gzip.finish().expect("writing to a Vec cannot fail")
 }
 
-/// An entry of a tar archive, with the fields that the reader looks at.
+/// Builds a tar entry, filling in only the header fields that the backup reader uses.
 fn entry(name: &str, content: &[u8]) -> Vec<u8> {
     let mut bytes = name.as_bytes().to_vec();
     bytes.resize(100, 0);

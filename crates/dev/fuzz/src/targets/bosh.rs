@@ -1,17 +1,17 @@
-//! BOSH (XEP-0124, XEP-0206), from the socket to the router. `http` describes the server and more steps.
+//! Fuzzes BOSH (XEP-0124, XEP-0206) from the socket through to the router. See `http` for the fixture and shared steps.
 //!
-//! | step | meaning |
+//! | Step | Action |
 //! |---|---|
-//! | `post BODY` | A request on a new connection. |
-//! | `abort` | The client closes the connection of its oldest open request. |
-//! | `raw BYTES` | Any bytes on a new connection. |
+//! | `post BODY` | Sends a request on a new connection. |
+//! | `abort` | Drops the connection carrying the oldest pending request. |
+//! | `raw BYTES` | Sends arbitrary bytes on a new connection. |
 //!
-//! `$sid` is the last session id, and `$previd` the last id for resumption. `$rid` is the next request id. `$same`
-//! repeats the last one, and `$ahead` skips one.
+//! `$sid` expands to the latest session ID and `$previd` to the latest resumption ID. `$rid` is the next request ID,
+//! `$same` repeats the previous one, and `$ahead` skips one.
 //!
-//! Rules:
-//! - Each request gets a response, or its connection is closed.
-//! - The body of a response is well-formed, and browsers run no scripts in it.
+//! Invariants:
+//! - Every request either gets a response or has its connection closed.
+//! - Response bodies are well-formed, and are sandboxed so that browsers run no scripts in them.
 
 use super::http::Web;
 use crate::{
@@ -21,7 +21,6 @@ use crate::{
     xml::assert_well_formed,
 };
 
-/// A BOSH client.
 #[derive(Default)]
 struct Requests {
     open: Vec<Socket>,
@@ -51,10 +50,10 @@ pub(crate) fn run(input: &[u8]) -> bool {
         }
         let mut patience = Patience::default();
         while !requests.open.is_empty() {
-            patience.wait("a request gets no response").await;
+            patience.wait("request never received a response").await;
             requests.receive();
         }
-        // The session ends by itself.
+        // Let the session time out.
         runtime::wait(b"200").await;
         web.settle().await;
         web.has_delivered
@@ -87,12 +86,12 @@ impl Requests {
             String::from_utf8_lossy(&response[..head_bytes]),
             &response[head_bytes + 4..],
         );
-        // A header of the input may have spoiled the request, or made two of it.
+        // A fuzzed header may have corrupted the request or split it in two.
         if !body.starts_with(b"<") || !head.contains(&format!("content-length: {}\r", body.len())) {
             return;
         }
         assert_well_formed(body);
-        assert!(head.contains("content-security-policy: sandbox"), "no sandbox: {head}");
+        assert!(head.contains("content-security-policy: sandbox"), "missing sandbox policy: {head}");
         if let Some(sid) = script::last_attribute(body, "sid") {
             self.sid = sid;
         }

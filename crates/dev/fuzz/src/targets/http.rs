@@ -1,15 +1,15 @@
-//! The HTTP listener for chat clients, for the targets `bosh` and `websocket`.
+//! The HTTP fixture shared by the `bosh` and `websocket` targets.
 //!
-//! The input knows the password of `romeo@localhost`, and may log in to `example.net` as a guest. `juliet@localhost` is
-//! online, and returns each message to its sender. Both targets have these steps:
+//! The input can log in as `romeo@localhost`, or anonymously on `example.net`. `juliet@localhost` is online and echoes
+//! every chat message. Both targets support these steps:
 //!
-//! | step | meaning |
+//! | Step | Action |
 //! |---|---|
-//! | `header LINE` | Later requests have this header, too. The input is a listed proxy. |
-//! | `balancer BYTES` | Later connections come through a load balancer, which sends this PROXY header. |
-//! | `wait SECONDS` | Time passes. |
+//! | `header LINE` | Adds a header to subsequent requests. The input counts as a trusted proxy. |
+//! | `balancer BYTES` | Prefixes subsequent connections with this PROXY header, as a load balancer would. |
+//! | `wait SECONDS` | Advances the clock. |
 //!
-//! Rule: Juliet gets stanzas only from Romeo and from guests.
+//! Invariant: Juliet receives stanzas only from Romeo and from anonymous users.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -35,7 +35,7 @@ pub(super) struct Web {
     juliet: Client,
     headers: Vec<u8>,
     proxy_header: Vec<u8>,
-    /// Whether Juliet has got a message.
+    /// Whether Juliet has received a message.
     pub(super) has_delivered: bool,
 }
 
@@ -73,7 +73,7 @@ impl Web {
         }
     }
 
-    /// Runs one of the steps that both targets have.
+    /// Executes one of the shared steps, ignoring unknown commands.
     pub(super) async fn step(&mut self, word: &str, argument: &[u8]) {
         match word {
             "header" => self.headers.extend([argument, b"\r\n"].concat()),
@@ -95,20 +95,20 @@ impl Web {
         socket
     }
 
-    /// Sends a request on a new connection. `head` is its first line, and its own headers.
+    /// Sends a request on a new connection. `head` holds the request line and any request-specific headers.
     pub(super) fn request(&self, head: &str, body: &[u8]) -> Socket {
         let mut socket = self.connect();
         socket.send(&[head.as_bytes(), b"Host: localhost\r\n", &self.headers, b"\r\n", body].concat());
         socket
     }
 
-    /// Lets the server settle, and Juliet answer.
+    /// Lets the server settle, then checks and echoes the stanzas that Juliet received.
     pub(super) async fn settle(&mut self) {
         settle().await;
         for mut stanza in self.juliet.receive() {
-            let from = stanza.from.take().expect("a stanza has a sender");
+            let from = stanza.from.take().expect("stanza has no sender");
             let is_known = from.bare_str() == "romeo@localhost" || from.domain() != "localhost";
-            assert!(is_known, "Juliet gets a stanza from {from}: {}", stanza.to_xml());
+            assert!(is_known, "Juliet received a stanza from unexpected sender {from}: {}", stanza.to_xml());
             if stanza.kind == Kind::Message(MessageType::Chat) {
                 self.has_delivered = true;
                 self.juliet.send(stanza.to(from)).await;

@@ -1,4 +1,4 @@
-//! The targets. The first lines of each file describe its input and its rules.
+//! The fuzz targets. Each module documents its input format and the invariants it checks.
 
 pub(crate) mod backup;
 pub(crate) mod bosh;

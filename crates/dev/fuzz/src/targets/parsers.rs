@@ -1,4 +1,4 @@
-//! The parsers of `protocol`, on any bytes.
+//! Fuzzes the parsers in the `protocol` crate with arbitrary bytes.
 
 #[path = "../../../../protocol/tests/stream/oracle.rs"]
 mod oracle;
@@ -21,10 +21,10 @@ const SMALL: Limits = Limits {
     name_bytes: 12,
 };
 
-/// The tokenizer. The first byte chooses the limits, and the size of the chunks.
+/// Fuzzes the tokenizer. The first byte selects the limits and the chunk size.
 ///
-/// Rules: the borders of chunks do not matter, and the limits hold, also for the output. Returns whether there was more
-/// than a header.
+/// Checks that the result is independent of chunk boundaries and that the limits hold, including for the output.
+/// Returns whether anything followed the stream header.
 pub(crate) fn tokenizer(input: &[u8]) -> bool {
     let Some((&control, bytes)) = input.split_first() else {
         return false;
@@ -74,10 +74,10 @@ fn check(frame: &Frame, limits: Limits) {
     }
 }
 
-/// The tokenizer and rxml, an independent strict parser. If the first byte is odd, the stream header is given.
+/// Compares the tokenizer against rxml, an independent strict parser. An odd first byte prepends a valid stream header.
 ///
-/// Rule: rxml understands accepted streams in the same way, and our output too. Returns whether there was more than a
-/// header.
+/// Checks that rxml parses every stream we accept, and our serialization of it, the same way we do. Returns whether
+/// anything followed the stream header.
 pub(crate) fn agreement(input: &[u8]) -> bool {
     let Some((control, bytes)) = input.split_first() else {
         return false;
@@ -87,9 +87,10 @@ pub(crate) fn agreement(input: &[u8]) -> bool {
     oracle::run_tokenizer(&stream, stream.len()).frames.len() > 1
 }
 
-/// JIDs.
+/// Fuzzes JID parsing.
 ///
-/// Rules: normalising twice changes nothing, and a JID equals the one made from its parts. Returns whether it is valid.
+/// Checks that normalization is idempotent and that a JID can be rebuilt from its parts. Returns whether the input is a
+/// valid JID.
 pub(crate) fn jid(input: &[u8]) -> bool {
     let Ok(jid) = String::from_utf8_lossy(input).parse::<Jid>() else {
         return false;

@@ -1,18 +1,18 @@
-//! The proxy for files (XEP-0065, RFC 1928), from the socket to the relay.
+//! Fuzzes the SOCKS5 file transfer proxy (XEP-0065, RFC 1928) from the socket through to the relay.
 //!
-//! | step | meaning |
+//! | Step | Action |
 //! |---|---|
-//! | `a BYTES` to `d BYTES` | Bytes on one of four connections. |
-//! | `close a` | That connection sends nothing more. |
-//! | `activate SID` | `romeo@localhost/orchard` activates a bytestream to `juliet@localhost/balcony`. |
-//! | `wait SECONDS` | Time passes. |
+//! | `a BYTES` to `d BYTES` | Sends bytes on one of four connections. |
+//! | `close a` | Shuts down that connection's write half. |
+//! | `activate SID` | Activates a bytestream from `romeo@localhost/orchard` to `juliet@localhost/balcony`. |
+//! | `wait SECONDS` | Advances the clock. |
 //!
-//! `$hash` is the destination of the bytestream `s`.
+//! `$hash` expands to the destination hash for the bytestream with SID `s`.
 //!
-//! Rules:
-//! - The proxy accepts only requests to connect to a hash.
-//! - A connection gets only the bytes of another one with the same hash, and only after the activation of that hash.
-//! - All connections are closed in the end.
+//! Invariants:
+//! - The proxy accepts only CONNECT requests whose destination is a hash.
+//! - A connection receives data only from another connection with the same hash, and only after activation.
+//! - Every connection is eventually closed.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +29,9 @@ use crate::{
 
 const ROMEO: &str = "romeo@localhost/orchard";
 const JULIET: &str = "juliet@localhost/balcony";
-/// Beginning of the answers to an accepted request, and their length.
+/// Prefix of the proxy's replies in a successful handshake.
 const ACCEPTED: [u8; 4] = [5, 0, 5, 0];
+/// Total length of those replies.
 const ACCEPTED_BYTES: usize = 49;
 
 /// Returns whether bytes were relayed.
@@ -39,7 +40,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
         let (proxy, listener) = (server::new_proxy(), socket::listener(ListenerSettings::default()));
         let (address, serving) = (listener.local_addr(), proxy.clone());
         tokio::spawn(async move { serving.serve(listener).await });
-        // Only an activation needs the rest of the server.
+        // Start the rest of the server lazily, since only activation needs it.
         let mut started = None;
         let (mut connections, mut activated) = (BTreeMap::new(), Vec::new());
         for (word, argument) in script::steps(input) {
@@ -82,30 +83,31 @@ fn activation(sid: &str) -> Stanza {
     Stanza::iq(IqType::Set).id("a").to(jid("proxy.localhost")).child(&query)
 }
 
-/// Compares what each connection has received with what all have sent. Returns whether bytes were relayed.
+/// Checks the bytes each connection received against those the others sent. Returns whether any were relayed.
 fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated: &[Vec<u8>]) -> bool {
     let mut has_relayed = false;
     for (name, (Socket { received, .. }, sent)) in connections {
         if !received.starts_with(&ACCEPTED) {
-            assert!(received.len() <= 9, "{name} was refused, and gets {received:?}");
+            assert!(received.len() <= 9, "{name} was rejected but received {received:?}");
             continue;
         }
-        let (hash, _) = request(sent).unwrap_or_else(|| panic!("the proxy accepts {sent:?}"));
+        let (hash, _) = request(sent).unwrap_or_else(|| panic!("proxy accepted an invalid request: {sent:?}"));
         let relayed = received.get(ACCEPTED_BYTES..).unwrap_or_default();
         if relayed.is_empty() {
             continue;
         }
-        assert!(activated.contains(&hash), "{name} gets bytes without an activation");
+        assert!(activated.contains(&hash), "{name} received data without activation");
         let others = connections.iter().filter(|(other, _)| *other != name);
         let mut requests = others.filter_map(|(_, (_, sent))| request(sent));
         let has_source = requests.any(|(other, file)| other == hash && file.starts_with(relayed));
-        assert!(has_source, "{name} gets bytes that nobody has sent to it: {relayed:?}");
+        assert!(has_source, "{name} received data that was not sent to it: {relayed:?}");
         has_relayed = true;
     }
     has_relayed
 }
 
-/// The hash that a client asks for, and the bytes after its request; `None` if it asks for something else.
+/// Parses a client's handshake into the requested hash and the payload that follows. Returns `None` for anything but a
+/// valid CONNECT to a hash.
 fn request(sent: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let [5, count, rest @ ..] = sent else { return None };
     let (methods, rest) = rest.split_at_checked(usize::from(*count))?;

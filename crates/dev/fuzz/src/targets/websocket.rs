@@ -1,17 +1,19 @@
-//! WebSocket (RFC 6455, RFC 7395), from the socket to the router. `http` describes the server and more steps.
+//! Fuzzes WebSocket (RFC 6455, RFC 7395) from the socket through to the router. See `http` for the fixture and shared
+//! steps.
 //!
-//! | step | meaning |
+//! | Step | Action |
 //! |---|---|
-//! | `connect` | A new connection with its handshake. An earlier one is lost. |
-//! | `text TEXT` | A text message in one frame. |
-//! | `frame BYTES` | A frame: its first byte, with the flags and the opcode, and its payload. |
-//! | `raw BYTES` | Any bytes. |
+//! | `connect` | Opens a connection and sends the handshake, dropping the previous connection. |
+//! | `text TEXT` | Sends an unfragmented text message. |
+//! | `frame BYTES` | Sends a frame. The first byte holds the flags and opcode, and the rest is the payload. |
+//! | `raw BYTES` | Sends arbitrary bytes. |
 //!
-//! `$previd` is the last id for resumption.
+//! `$previd` expands to the latest resumption ID.
 //!
-//! Rules:
-//! - The server sends only valid frames, and none after its Close frame. Each text is one well-formed element.
-//! - It closes the connection after the client.
+//! Invariants:
+//! - The server sends only valid frames, and none after its Close frame.
+//! - Each text message is a single well-formed element.
+//! - The server closes the connection once the client does.
 
 use super::http::Web;
 use crate::{
@@ -23,7 +25,7 @@ use crate::{
 
 const HANDSHAKE: &str = "GET /ws HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: xmpp\r\n";
-/// First bytes of whole frames (RFC 6455 §5.2).
+/// First header byte: the FIN bit plus the opcode (RFC 6455 §5.2).
 const TEXT: u8 = 0x81;
 const CLOSE: u8 = 0x88;
 const PONG: u8 = 0x8a;
@@ -70,16 +72,19 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Checks all that the server has sent on a connection. Returns the id for resumption, if there is one.
+/// Validates everything the server sent on a connection and returns the resumption ID, if any.
 fn check(received: &[u8]) -> Option<String> {
-    let head_bytes = find(received, "\r\n\r\n").filter(|_| received.starts_with(b"HTTP/1.1 101"))?;
+    if !received.starts_with(b"HTTP/1.1 101") {
+        return None;
+    }
+    let head_bytes = find(received, "\r\n\r\n")?;
     let (mut rest, mut previd) = (&received[head_bytes + 4..], None);
     while let Some((first, payload)) = next_frame(&mut rest) {
         match first {
             TEXT => assert_well_formed(payload),
             CLOSE => assert!(rest.is_empty(), "bytes after the Close frame: {rest:?}"),
-            PONG => assert!(payload.len() <= 125, "a control frame is too long"),
-            _ => panic!("a frame begins with {first:#x}"),
+            PONG => assert!(payload.len() <= 125, "control frame too long"),
+            _ => panic!("unexpected frame header byte {first:#x}"),
         }
         if payload.starts_with(b"<enabled ") {
             previd = script::last_attribute(payload, "id");
@@ -88,7 +93,7 @@ fn check(received: &[u8]) -> Option<String> {
     previd
 }
 
-/// Takes a frame of the server: its first byte and its payload. `None` if it is not complete.
+/// Consumes one server frame and returns its first byte and payload, or `None` if it is incomplete.
 fn next_frame<'a>(bytes: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (first, length) = (*bytes.split_off_first()?, *bytes.split_off_first()?);
     let number = |digits: &[u8]| {
@@ -100,7 +105,7 @@ fn next_frame<'a>(bytes: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         ..126 => usize::from(length),
         126 => number(bytes.split_off(..2)?),
         127 => number(bytes.split_off(..8)?),
-        _ => panic!("a frame of the server has a mask"),
+        _ => panic!("server sent a masked frame"),
     };
     Some((first, bytes.split_off(..length)?))
 }

@@ -30,7 +30,7 @@ pub(super) struct Index<'a> {
 pub(super) struct Message<'a> {
     pub(super) from: Device,
     pub(super) to: Entity,
-    /// The first transmission.
+    /// Time of the first transmission.
     pub(super) sent: Duration,
     pub(super) acknowledged: Option<Duration>,
     pub(super) is_resent: bool,
@@ -132,7 +132,7 @@ impl<'a> Index<'a> {
             .rfind(|episode| episode.revocation == revocation)
     }
 
-    /// All deliveries of known messages.
+    /// Iterates over all deliveries of known messages.
     pub(super) fn deliveries(&self) -> impl Iterator<Item = (Duration, &Delivery, &Message<'a>)> {
         self.events.iter().filter_map(|(at, event)| match event {
             Event::Received(delivery) => Some((*at, delivery, self.messages.get(&*delivery.message)?)),
@@ -145,7 +145,7 @@ impl<'a> Index<'a> {
         entries.map_or(&[], Vec::as_slice)
     }
 
-    /// The position of the archive entry that matches both the message and its stanza ID.
+    /// Returns the position of the archive entry that matches both the message and its stanza ID.
     pub(super) fn position(&self, delivery: &Delivery) -> Option<usize> {
         let stanza_id = delivery.stanza_id.as_deref()?;
         let entries = self.entries(delivery.archive, &delivery.message);
@@ -156,13 +156,13 @@ impl<'a> Index<'a> {
         self.checkpoints.partition_point(|checkpoint| *checkpoint < at)
     }
 
-    /// The interval between the checkpoints around `at`.
+    /// Returns the interval between the checkpoints on either side of `at`.
     pub(super) fn round(&self, at: Duration) -> Range<Duration> {
         let (before, after) = self.checkpoints.split_at(self.round_number(at));
         before.last().copied().unwrap_or_default()..after.first().copied().unwrap_or(Duration::MAX)
     }
 
-    /// The faults injected in this interval.
+    /// Returns the faults injected during `interval`.
     pub(super) fn faults(&self, interval: Range<Duration>) -> Vec<Fault> {
         let injected = self
             .faults
@@ -171,18 +171,20 @@ impl<'a> Index<'a> {
         injected.map(|(fault, _)| *fault).collect()
     }
 
-    /// The faults that can explain a failure at `at`: those earlier in the round, until shortly after recovery.
+    /// Returns the faults that can explain a failure at `at`. A fault counts from its injection until shortly after the
+    /// cluster recovers.
     pub(super) fn recent_faults(&self, at: Duration) -> Vec<Fault> {
         let recovered = self.recoveries.iter().rfind(|recovered| **recovered + PROPAGATION < at);
         self.faults(self.round(at).start.max(recovered.copied().unwrap_or_default())..at)
     }
 
-    /// Whether the nodes ran standalone in the round around `at`. They do not route to each other then, so G2 is void.
+    /// Returns whether clustering was disabled in the round containing `at`. Standalone nodes do not route to each
+    /// other, so G2 does not apply.
     pub(super) fn is_unclustered(&self, at: Duration) -> bool {
         self.faults(self.round(at)).contains(&Fault::ClusteringDisabled)
     }
 
-    /// The revocations that some node may have applied at some point in this interval.
+    /// Returns the revocations that may have been in force on any node during `interval`.
     pub(super) fn possible_revocations(&self, interval: Range<Duration>) -> impl Iterator<Item = Revocation> {
         self.revocations
             .iter()
@@ -190,11 +192,11 @@ impl<'a> Index<'a> {
             .map(|episode| episode.revocation)
     }
 
-    /// The interval in which every node must apply the revocation, if it was confirmed.
+    /// Returns the interval in which every node must enforce the revocation, or `None` if it was never confirmed.
     pub(super) fn enforcement(&self, episode: &Episode) -> Option<Range<Duration>> {
         let mut start = episode.confirmed? + PROPAGATION;
         for (fault, active) in &self.faults {
-            // A node that is cut off before it learns of the revocation gets the time back afterwards.
+            // If a node is cut off before it learns of the revocation, the deadline restarts when the fault heals.
             let reaches_peers = matches!(self.faults(self.round(active.start))[..], [Fault::DatabasePartition(_)]);
             if fault.cuts_database() && !reaches_peers && active.start < start {
                 start = start.max(active.end.saturating_add(PROPAGATION));
@@ -203,7 +205,7 @@ impl<'a> Index<'a> {
         Some(start..episode.restoring)
     }
 
-    /// Whether a revocation entitled the server to reject this message. The sender may have missed the bounce.
+    /// Returns whether a revocation entitled the server to reject this message. The sender may have missed the bounce.
     pub(super) fn may_reject(&self, message: &Message<'_>) -> bool {
         let in_flight = message.sent..message.acknowledged.unwrap_or(self.round(message.sent).end);
         self.possible_revocations(in_flight).any(|revocation| {
@@ -212,7 +214,7 @@ impl<'a> Index<'a> {
         })
     }
 
-    /// Whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
+    /// Returns whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
     pub(super) fn may_discard(&self, message: &Message<'_>, archive: Entity) -> bool {
         let Entity::User(by) = archive else { return false };
         let block = Revocation::Block {
@@ -223,7 +225,7 @@ impl<'a> Index<'a> {
             .any(|revocation| revocation == block)
     }
 
-    /// Whether the archive's account was replaced by a new one in this interval.
+    /// Returns whether the archive's account was recreated during `interval`.
     pub(super) fn is_recreated(&self, archive: Entity, interval: Range<Duration>) -> bool {
         let Entity::User(user) = archive else { return false };
         let mut deletions = self
@@ -235,7 +237,7 @@ impl<'a> Index<'a> {
 }
 
 impl Message<'_> {
-    /// The archives that should hold this message.
+    /// Returns the archives that should hold this message.
     pub(super) fn archives(&self) -> Vec<Entity> {
         match self.to {
             Entity::User(_) => vec![Entity::User(self.from.user), self.to],

@@ -37,7 +37,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     checker.violations
 }
 
-/// Whether every message is delivered and all views agree, so that waiting longer would gain nothing.
+/// Returns whether every message has been delivered and all views agree, so that the round can end early.
 pub(crate) fn is_settled(round: &History) -> bool {
     let mut checker = Checker {
         index: &Index::new(round),
@@ -48,14 +48,14 @@ pub(crate) fn is_settled(round: &History) -> bool {
     checker.violations.is_empty()
 }
 
-/// One breach of a guarantee.
+/// A single violation of a guarantee.
 #[derive(Debug, Clone)]
 pub struct Violation {
-    /// What went wrong.
+    /// The kind of violation.
     pub anomaly: Anomaly,
-    /// Where to look in the timeline.
+    /// Timestamp of the relevant event in the timeline.
     pub at: Duration,
-    /// The round number. Round 0 is the set-up, in which the users subscribe to each other.
+    /// The round number. Round 0 is the setup, in which the users subscribe to each other.
     pub round: usize,
     /// The faults injected in that round.
     pub faults: Vec<Fault>,
@@ -66,19 +66,19 @@ pub struct Violation {
 /// A property that must hold under any fault schedule. The crate's README has the definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guarantee {
-    /// G1.
+    /// G1: acknowledged messages are archived.
     Durable,
-    /// G2.
+    /// G2: devices receive their messages in order and without gaps.
     Complete,
-    /// G3.
+    /// G3: messages are not duplicated, even when resent.
     Once,
-    /// G4.
+    /// G4: locks, deletions, blocks and bans take effect promptly.
     Revoked,
-    /// G5.
+    /// G5: messages never reach the wrong account or room.
     Private,
-    /// G6.
+    /// G6: devices and nodes agree on shared state after recovery.
     Convergent,
-    /// The server does not satisfy the others by stalling, rejecting or disconnecting.
+    /// Liveness: the server may not satisfy the other guarantees by stalling, bouncing or disconnecting.
     Available,
 }
 
@@ -117,7 +117,7 @@ pub enum Anomaly {
     DivergedPresence,
     /// Devices or nodes disagree on a roster.
     DivergedRoster,
-    /// Devices or nodes disagree on a block list.
+    /// Devices or nodes disagree on a blocklist.
     DivergedBlockList,
     /// Devices or nodes disagree on a PEP item.
     DivergedPep,
@@ -132,7 +132,7 @@ pub enum Anomaly {
 }
 
 impl Anomaly {
-    /// The guarantee that this anomaly breaches.
+    /// Returns the guarantee that this anomaly violates.
     #[must_use]
     pub fn guarantee(self) -> Guarantee {
         match self {
@@ -308,7 +308,7 @@ impl Checker<'_> {
         }
     }
 
-    /// G4: while a revocation is in force, its target cannot log in, and messages sent then do not cross it.
+    /// G4: while a revocation is in force, the logins, sends and reads that it forbids must fail.
     fn revoked(&mut self) {
         let index = self.index;
         for episode in &index.revocations {
@@ -415,7 +415,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Every disconnect and every bounce needs a reason.
+    /// Availability: every disconnect and bounce must be explained by a fault or a revocation.
     fn available(&mut self) {
         let index = self.index;
         for (at, event) in index.events {

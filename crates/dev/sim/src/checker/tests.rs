@@ -1,4 +1,4 @@
-//! Each test damages a correct history in one way, and expects exactly the matching anomalies.
+//! Each test corrupts a valid history in one way and expects exactly the matching anomalies.
 
 use super::{Anomaly::*, *};
 use crate::{
@@ -10,14 +10,14 @@ use crate::{
 
 const TO_BOB: Entity = Entity::User(Bob);
 const TO_BOARD: Entity = Entity::Room(Board);
-/// When the archives and the feed are read, in seconds.
+/// Time at which the archives and the feed are read, in seconds.
 const END: u64 = 1_000;
 
 #[derive(Clone, Default)]
 struct Script(Vec<(u64, Event)>);
 
 impl Script {
-    /// Message `a` from Alice, handled correctly at second 10.
+    /// Creates a script in which Alice's message `a` is handled correctly at second 10.
     fn one_message(to: Entity) -> Self {
         Self::default().message(10, "a", Alice, to)
     }
@@ -60,7 +60,7 @@ impl Script {
 
     fn without(mut self, event: &Event) -> Self {
         let position = self.0.iter().position(|(_, other)| other == event);
-        self.0.remove(position.expect("the script has this event"));
+        self.0.remove(position.expect("event not found in script"));
         self
     }
 

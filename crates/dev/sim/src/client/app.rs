@@ -1,8 +1,8 @@
-//! The behaviour of a modern chat app, without I/O.
+//! A sans-I/O model of a modern chat app.
 //!
-//! A new session fetches the roster and block list, enables carbons, sends presence, joins its rooms and catches up
-//! from each archive. From then on it relies on the server's pushes and never polls, so whatever the server fails to
-//! send stays visible to the checker.
+//! A new session fetches the roster and blocklist, enables carbons, sends presence, joins its rooms and catches up from
+//! each archive. From then on it relies on server pushes and never polls, so the checker can detect anything the server
+//! fails to send.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,11 +24,11 @@ use crate::{
     history::{Event, Subject, View},
 };
 
-/// An unanswered task is repeated after this time, which is also the keepalive interval.
+/// Time to wait for a response before retrying a task. Also serves as the keepalive interval.
 const TASK_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) struct App {
-    /// Whether the user is chatting and changing things. An inactive device stays online.
+    /// Whether the user is generating traffic. An inactive device stays online.
     pub(crate) is_active: bool,
     /// Makes the device log out and in again.
     pub(crate) needs_new_session: bool,
@@ -39,14 +39,14 @@ pub(crate) struct App {
     rng: Rng,
     is_connected: bool,
     session: Session,
-    /// Messages that wait for a session or a room join.
+    /// Messages waiting for a session or a room join.
     outbox: Vec<Outgoing>,
     cursors: BTreeMap<Entity, Cursor>,
     tasks: BTreeMap<Task, Attempt>,
     requests: BTreeMap<String, oneshot::Sender<Element>>,
 }
 
-/// A request that is repeated until it succeeds.
+/// A request that is retried until it succeeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Task {
     FetchRoster,
@@ -60,7 +60,7 @@ enum Task {
 }
 
 struct Attempt {
-    /// Responses to earlier attempts are ignored.
+    /// ID of the latest request. Responses to earlier attempts are ignored.
     id: String,
     next: Instant,
 }
@@ -87,7 +87,7 @@ impl App {
         }
     }
 
-    /// Whether the device is online and has finished its initial sync.
+    /// Returns whether the device is online and has finished its initial sync.
     pub(crate) fn is_synchronised(&self) -> bool {
         self.is_connected
             && !self.needs_new_session
@@ -154,7 +154,7 @@ impl App {
         self.is_connected = false;
     }
 
-    /// Gives up the session, unless a message is in flight: G3 covers resends only after a broken stream.
+    /// Ends the session unless a message is in flight, since G3 covers only resends after a broken stream.
     pub(super) fn try_log_out(&mut self) -> bool {
         let is_idle = self.session.unacknowledged_messages().next().is_none();
         if is_idle {
@@ -184,7 +184,7 @@ impl App {
         }
     }
 
-    /// Sends about two messages a second, and changes something every three seconds.
+    /// Performs a random action, averaging two messages per second and one state change every three seconds.
     fn act(&mut self) {
         let user = self.device.user;
         let id = self.next_id();
@@ -378,7 +378,7 @@ impl App {
         }
     }
 
-    /// Queries an archive that the server should refuse.
+    /// Sends an archive query that the server should reject.
     fn probe_archive(&mut self, room: Room) {
         let id = self.next_id();
         let archive = Entity::Room(room);

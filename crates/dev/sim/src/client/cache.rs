@@ -1,4 +1,4 @@
-//! What a device believes about presence, rosters, block lists, PEP items and occupants.
+//! A device's cached view of presence, rosters, blocklists, PEP items and room occupants.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::{
     history::{Subject, View},
 };
 
-/// Built only from what the server has sent in the current session.
+/// Client-side state, built only from stanzas received in the current session.
 #[derive(Default)]
 pub(crate) struct Cache {
     views: BTreeMap<Subject, View>,
@@ -45,7 +45,7 @@ impl Cache {
         }
     }
 
-    /// Applies a roster push, a block list push or a PEP notification that concerns `user`.
+    /// Applies a roster push, blocklist push or PEP notification for `user`.
     pub(super) fn apply_push(&mut self, user: User, payload: &Element) {
         let subject = match payload.ns.as_str() {
             ns::ROSTER => Subject::Roster(user),

@@ -1,9 +1,9 @@
-//! Where a device continues reading an archive (XEP-0313).
+//! Tracks a device's position in an archive for MAM catch-up (XEP-0313).
 
 use crate::history::Path;
 
-/// The stanza IDs that a device has seen from one archive. Like real apps, it trusts that it has everything before the
-/// latest one, so a gap in the server's stream stays a gap.
+/// The stanza IDs that a device has seen from one archive. Like a real app, the device assumes it has everything before
+/// the latest ID, so it never backfills a gap left by the server.
 #[derive(Default)]
 pub(super) struct Cursor {
     seen: Vec<String>,

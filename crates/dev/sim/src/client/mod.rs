@@ -31,7 +31,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than any scheduled pause, so that streams survive one unless the server ends them.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
-/// A phone leaves, and later returns, after this many ticks on average.
+/// Mean number of ticks that a phone spends online or offline before switching.
 const PHONE_TICKS: u32 = 50;
 
 /// A running device. It stops when dropped.
@@ -62,7 +62,7 @@ impl Client {
 
     /// Sends an IQ once. Fails if the device is offline, the response is an error, or none arrives in time.
     pub(crate) async fn request(&self, iq: Element, limit: Duration) -> Result<Element> {
-        let pending = self.app().request(iq).context("the device is offline")?;
+        let pending = self.app().request(iq).context("device is offline")?;
         let response = timeout(limit, pending).await?.context("the session ended")?;
         ensure!(response.get("type") == Some("result"), "{}", response.to_xml());
         Ok(response)
@@ -138,7 +138,7 @@ impl<C: Connector> Driver<C> {
         }
     }
 
-    /// Returns `Ok` when the device leaves by choice.
+    /// Drives the connection until it fails or the device disconnects voluntarily, in which case it returns `Ok`.
     async fn serve(&mut self, mut connection: Connection<C::Stream>) -> Result<()> {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -156,7 +156,7 @@ impl<C: Connector> Driver<C> {
                     }
                     let may_leave = self.device.resource == Resource::Phone && self.app.lock().is_active;
                     if may_leave && self.rng.u32(..PHONE_TICKS) == 0 {
-                        // Otherwise the connection just drops, and the session hibernates.
+                        // Either log out or just drop the connection, which leaves the session hibernating.
                         break self.rng.bool();
                     }
                     if self.app.lock().needs_new_session {

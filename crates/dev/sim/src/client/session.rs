@@ -60,7 +60,7 @@ impl Session {
         let count = handled.parse::<usize>()?.checked_sub(self.acknowledged);
         let count = count
             .filter(|count| *count <= self.unacknowledged.len())
-            .with_context(|| format!("impossible acknowledgement h={handled} after h={}", self.acknowledged))?;
+            .with_context(|| format!("invalid ack h={handled} after h={}", self.acknowledged))?;
         self.acknowledged += count;
         Ok(self
             .unacknowledged

@@ -1,4 +1,4 @@
-//! Builds and reads the workload's stanzas. IQs get their `id` when they are sent.
+//! Builds and parses the workload's stanzas. IQs get their `id` when they are sent.
 
 use protocol::{
     Element, ns,
@@ -72,7 +72,7 @@ pub(crate) fn set_affiliation(room: Room, user: User, affiliation: &str) -> Elem
     set(Element::new("query", ns::MUC_ADMIN).child(item)).attr("to", room.jid())
 }
 
-/// A push registration (XEP-0357) makes the session hibernate, even though the service does not exist.
+/// Builds a push registration (XEP-0357), which lets the session hibernate even though the service does not exist.
 pub(super) fn enable_push() -> Element {
     set(Element::new("enable", ns::PUSH)
         .attr("jid", "push.example")
@@ -144,7 +144,7 @@ pub(super) fn delivery(stanza: &Element, device: Device) -> Option<Delivery> {
     })
 }
 
-/// Reads the response to a roster, block list or PEP query.
+/// Parses the response to a roster, blocklist or PEP query.
 pub(crate) fn view(response: &Element) -> View {
     response.elements().flat_map(items).map(entry).collect()
 }
@@ -168,14 +168,14 @@ pub(super) fn entry(item: &Element) -> (String, String) {
     (key.to_owned(), value)
 }
 
-/// The sender's bare JID and resourcepart.
+/// Returns the sender's bare JID and resourcepart.
 pub(super) fn sender(stanza: &Element) -> (&str, Option<&str>) {
     let from = stanza.get("from").unwrap_or_default();
     from.split_once('/')
         .map_or((from, None), |(bare, resource)| (bare, Some(resource)))
 }
 
-/// The condition and text of a stream or stanza error.
+/// Formats the condition and text of a stream or stanza error.
 pub(super) fn describe(error: &Element) -> String {
     let parts = error.elements().map(|child| match child.name.as_str() {
         "text" => child.own_text(),

@@ -1,4 +1,4 @@
-//! An empty database for one test.
+//! Creates and cleans up per-test databases.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,7 +17,7 @@ pub struct TestDatabase {
     cleanup: Cleanup,
 }
 
-/// The work left when the test ends.
+/// The resource to delete when the test ends.
 enum Cleanup {
     Directory {
         _directory: TempDir,
@@ -40,21 +40,21 @@ impl TestDatabase {
         }
     }
 
-    /// The URL, as in the configuration file.
+    /// Returns the database URL in the format used by the configuration file.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Runs statements, separated by semicolons, on a connection of their own.
+    /// Runs semicolon-separated statements on a dedicated connection.
     ///
     /// # Errors
-    /// If the database refuses one.
+    /// If any statement fails.
     pub async fn execute(&self, statements: &str) -> Result<()> {
         execute(self.kind, &self.url, statements.to_owned()).await
     }
 
-    /// Locks the table of accounts, so that nobody else can read it.
+    /// Takes an exclusive lock on the `accounts` table, which blocks all readers.
     ///
     /// # Errors
     /// If the database is not PostgreSQL.
@@ -70,7 +70,7 @@ impl TestDatabase {
     }
 }
 
-/// A lock of the table of accounts. It ends when this is dropped.
+/// An exclusive lock on the `accounts` table, released on drop.
 pub struct AccountsLock {
     _connection: PgConnection,
 }
@@ -90,7 +90,7 @@ pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
     create(kind, "").await
 }
 
-/// Creates a database on a server. `options` end the `CREATE DATABASE` statement.
+/// Creates a database on the test database server. `options` is appended to the `CREATE DATABASE` statement.
 pub(super) async fn create(kind: Kind, options: &str) -> Result<TestDatabase> {
     let name = unused_name();
     let server = server_url(kind)?;
@@ -102,7 +102,7 @@ pub(super) async fn create(kind: Kind, options: &str) -> Result<TestDatabase> {
     })
 }
 
-/// The server that the test run shares, or else one that belongs to this process.
+/// Returns the URL of the server shared by the test run, falling back to one owned by this process.
 pub(super) fn server_url(kind: Kind) -> Result<String> {
     kind.prerequisite().context("SQLite has no server")?.require()?;
     let shared = kind.variable().and_then(|variable| std::env::var(variable).ok());
@@ -115,20 +115,20 @@ impl Drop for TestDatabase {
             return;
         };
         let (kind, server, name) = (*kind, server.clone(), name.clone());
-        // A separate runtime: `drop` may run inside one, and must not block it.
+        // `drop` may be called from within a runtime, so block on a separate one in its own thread.
         let work = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime?.block_on(remove(kind, &server, &name))
         });
         match work.join() {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => eprintln!("could not delete a test database: {error:#}"),
-            Err(_) => eprintln!("could not delete a test database"),
+            Ok(Err(error)) => eprintln!("failed to delete test database: {error:#}"),
+            Err(_) => eprintln!("failed to delete test database"),
         }
     }
 }
 
-/// The database server of this process; runs until the process ends.
+/// Returns the URL of this process's database server, which starts on first use and runs until the process exits.
 fn own_server(kind: Kind) -> Result<String> {
     static POSTGRES: OnceLock<Result<Server, String>> = OnceLock::new();
     static MYSQL: OnceLock<Result<Server, String>> = OnceLock::new();
@@ -161,7 +161,7 @@ pub(super) async fn execute(kind: Kind, url: &str, statement: String) -> Result<
     Ok(())
 }
 
-/// Drops a database and ends the connections to it. A test that ended inside a transaction still holds locks, which
+/// Terminates all connections to a database and drops it. A test that finished mid-transaction still holds locks, which
 /// would block `DROP DATABASE`.
 async fn remove(kind: Kind, server: &str, name: &str) -> Result<()> {
     if kind == Kind::Postgres {
@@ -178,18 +178,18 @@ pub(super) async fn kill_mysql_connections(connection: &mut MySqlConnection, dat
     let connections = sqlx::query("SELECT id FROM information_schema.processlist WHERE db = ?");
     for row in connections.bind(database).fetch_all(&mut *connection).await? {
         let id: i64 = row.try_get_unchecked(0)?;
-        // The connection may have ended meanwhile.
+        // The connection may already have closed.
         let _ = connection.execute(AssertSqlSafe(format!("KILL {id}"))).await;
     }
     Ok(())
 }
 
-/// Ignores the result, because MySQL may hang up before the driver has sent its TLS `close_notify`.
+/// Closes a connection, ignoring errors because MySQL may hang up before the driver sends its TLS `close_notify`.
 async fn close_mysql(connection: MySqlConnection) {
     let _ = connection.close().await;
 }
 
-/// A database name that no other test, process or run uses.
+/// Generates a database name that is unique across tests, processes and runs.
 fn unused_name() -> String {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -197,7 +197,7 @@ fn unused_name() -> String {
     format!("hearth_{}_{}_{count}", std::process::id(), now.as_nanos())
 }
 
-/// The URL of another database on the same server.
+/// Replaces the database name in a server URL.
 pub(super) fn in_database(server: &str, name: &str) -> Result<String> {
     let (scheme, rest) = server.split_once("://").context("the server's URL has no scheme")?;
     let (address, parameters) = rest

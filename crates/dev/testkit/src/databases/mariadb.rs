@@ -9,12 +9,12 @@ use testenv::Prerequisite;
 use super::server::Instance;
 use super::{Durability, mysql};
 
-/// Leaves the time of writing to disk to the kernel. Otherwise each new table waits for the disk several times.
+/// Lets the kernel decide when to flush. Otherwise, creating a table takes several disk syncs.
 pub(super) const NO_SYNC: &str = "--innodb-flush-method=nosync";
-/// The same for table definitions and the DDL log, which are written outside InnoDB.
+/// Disables syncing for table definitions and the DDL log, which are written outside InnoDB.
 const NO_DDL_SYNC: &str = "--debug-no-sync";
 
-/// Creates the data directory. Returns the command that runs the server.
+/// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
     let data = format!("--datadir={}", instance.data.display());
     if !instance.has("mysql") {
@@ -47,7 +47,7 @@ pub(super) fn program(name: &str) -> Result<PathBuf> {
     Prerequisite::MariaDb.program(name)
 }
 
-/// The command that runs a server, with the options that MariaDB and MySQL share.
+/// Builds the server command with the options common to MariaDB and MySQL.
 pub(super) fn server_command(program: &Path, instance: &Instance, durability: Durability) -> Command {
     let mut server = instance.command(program);
     server.args([
@@ -64,18 +64,19 @@ pub(super) fn server_command(program: &Path, instance: &Instance, durability: Du
     server.arg(format!("--socket={}", socket(instance)));
     server.arg(format!("--pid-file={}", instance.directory.join("pid").display()));
     if durability == Durability::Relaxed {
-        // 2: written at every commit, synced to disk once a second.
+        // Mode 2 writes the log on every commit but syncs it only once a second.
         server.args(["--innodb-flush-log-at-trx-commit=2", NO_SYNC]);
     }
     server
 }
 
-/// A starting server deletes all temporary tables in its `tmpdir`, including those of other servers.
+/// Returns the option that gives the server its own `tmpdir`. On startup, a server deletes all temporary tables in that
+/// directory, even those of other instances.
 pub(super) fn private_tmpdir(instance: &Instance) -> String {
     format!("--tmpdir={}", instance.directory.display())
 }
 
-/// The command that checks whether the server accepts connections.
+/// Builds a command that succeeds if the server is accepting connections.
 pub(super) fn ping(instance: &Instance) -> Result<Command> {
     let mut ping = Command::new(mysql::program("mysqladmin").map_or_else(|| program("mariadb-admin"), Ok)?);
     ping.args(["--no-defaults", "--user=root", "ping"])
@@ -83,7 +84,7 @@ pub(super) fn ping(instance: &Instance) -> Result<Command> {
     Ok(ping)
 }
 
-/// The command that runs statements.
+/// Builds a command that runs `sql` with the command-line client.
 pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
     let mut client = Command::new(mysql::program("mysql").map_or_else(|| program("mariadb"), Ok)?);
     client.args([

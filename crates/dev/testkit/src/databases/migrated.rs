@@ -45,8 +45,8 @@ pub async fn copy_sqlite_template(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The template is cached next to the test executable until that is rebuilt. Processes that race to create it publish
-/// equal files atomically.
+/// Returns the path of the SQLite template, which is cached next to the test executable until the next rebuild.
+/// Creation races are harmless, because each process atomically publishes an identical file.
 async fn sqlite_template() -> Result<PathBuf> {
     let executable = std::env::current_exe()?;
     let built_at = executable.metadata()?.modified()?;
@@ -86,7 +86,7 @@ async fn postgres_template() -> Result<String> {
     Ok(template)
 }
 
-/// A name that changes with the migrations, so that a stale template is never used.
+/// Derives the template name from a hash of the migrations, so that a stale template is never used.
 fn template_name(dialect: &str) -> Result<String> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../../migrations")

@@ -8,12 +8,12 @@ use anyhow::Result;
 use super::server::Instance;
 use super::{Durability, mariadb};
 
-/// Path of a MySQL binary, or `None` if this test run uses MariaDB.
+/// Returns the path of a MySQL binary, or `None` if this test run uses MariaDB.
 pub(super) fn program(name: &str) -> Option<PathBuf> {
     std::env::var_os("HEARTH_TEST_MYSQL_BIN").map(|directory| Path::new(&directory).join(name))
 }
 
-/// Creates the data directory. Returns the command that runs the server.
+/// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(mysqld: &Path, instance: &Instance, durability: Durability) -> Result<Command> {
     if !instance.has("mysql") {
         let mut initialize = instance.command(mysqld);
@@ -25,7 +25,7 @@ pub(super) fn prepare(mysqld: &Path, instance: &Instance, durability: Durability
     }
 
     let mut server = mariadb::server_command(mysqld, instance, durability);
-    // conda-forge builds with another default character set than Oracle does.
+    // The conda-forge build has a different default character set from Oracle's.
     server.args([
         "--mysqlx=OFF",
         "--character-set-server=utf8mb4",

@@ -4,7 +4,7 @@
 //!
 //! 1. A process leases a slot by taking a named lock on a connection that stays open until the process exits. Releasing
 //!    it earlier would let a background task of a finished test reconnect and write.
-//! 2. The next holder ends leftover connections and compares the slot's schema with the template's.
+//! 2. The next holder kills leftover connections and compares the slot's schema with the template's.
 //! 3. If they match, it restores the template's rows. Otherwise it rebuilds the slot.
 
 use std::fmt::Write as _;
@@ -38,7 +38,8 @@ async fn ensure_template(connection: &mut MySqlConnection, server: &str, templat
         lock(connection, template, 120).await?,
         "another process is stuck creating {template}"
     );
-    // An empty database marks the template as complete. A slot could not, because it vanishes while it is rebuilt.
+    // An empty marker database signals that the template is complete. A slot cannot serve as the marker, because it
+    // disappears while being rebuilt.
     if texts(connection, format!("SHOW DATABASES LIKE '{template}_ready'"))
         .await?
         .is_empty()
@@ -71,7 +72,7 @@ async fn reset(connection: &mut MySqlConnection, server: &str, template: &str, s
     run(connection, script).await
 }
 
-/// One line for each column, index column and trigger, beginning with the name of its table.
+/// Describes a schema as one line per column, index column and trigger, each prefixed with its table name.
 async fn schema(connection: &mut MySqlConnection, database: &str) -> Result<Vec<String>> {
     let sql = format!(
         "SELECT CONCAT_WS(' ', table_name, column_name, column_type, is_nullable, extra) \
@@ -99,7 +100,7 @@ async fn lock(connection: &mut MySqlConnection, name: &str, timeout_secs: u32) -
     Ok(texts(connection, format!("SELECT GET_LOCK('{name}', {timeout_secs})")).await? == ["1"])
 }
 
-/// The first column of every row.
+/// Runs a query and returns the first column of every row.
 async fn texts(connection: &mut MySqlConnection, sql: String) -> Result<Vec<String>> {
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     rows.iter().map(|row| Ok(row.try_get_unchecked(0)?)).collect()
@@ -140,7 +141,7 @@ mod tests {
             assert_eq!(observe()?, clean, "{change}");
         }
 
-        // A lease while other slots are being rebuilt leaves the template alone.
+        // Leasing a slot while others are being rebuilt must not rebuild the template.
         server.query("DROP DATABASE pool_0; DROP DATABASE pool_1; CREATE TABLE pool.witness (id int)")?;
         lease(&url, "pool").await?;
         server.query("SELECT * FROM pool.witness")?;

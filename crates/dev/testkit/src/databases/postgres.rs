@@ -11,7 +11,7 @@ use testenv::Prerequisite;
 use super::Durability;
 use super::server::Instance;
 
-/// Creates the data directory. Returns the command that runs the server.
+/// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
     if !instance.has("PG_VERSION") {
         let mut initdb = instance.command(&program("initdb")?);
@@ -26,6 +26,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
             writeln!(rules?, "host all,replication all samenet trust")?;
         }
     }
+
     let mut server = instance.command(&program("postgres")?);
     server.arg("-D").arg(&instance.data).arg("-k").arg(&instance.directory);
     let address = instance.network.as_ref().map(|network| network.address.to_string());
@@ -33,7 +34,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
     let addresses = format!("listen_addresses={}", address.unwrap_or_default());
     let mut settings = vec![addresses.as_str(), "shared_buffers=64MB"];
     match instance.port {
-        // A killed server would leave files in /dev/shm.
+        // With the default type, a killed server would leak files in /dev/shm.
         Some(_) => settings.push("dynamic_shared_memory_type=mmap"),
         None => settings.push("max_connections=600"),
     }
@@ -47,7 +48,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
     Ok(server)
 }
 
-/// The command that checks whether the server accepts connections.
+/// Builds a command that succeeds if the server is accepting connections.
 pub(super) fn ping(instance: &Instance) -> Result<Command> {
     let mut ping = Command::new(program("pg_isready")?);
     ping.arg("-h")
@@ -56,7 +57,7 @@ pub(super) fn ping(instance: &Instance) -> Result<Command> {
     Ok(ping)
 }
 
-/// The command that runs statements.
+/// Builds a command that runs `sql` with `psql`.
 pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
     let mut psql = Command::new(program("psql")?);
     psql.arg("-h").arg(&instance.directory);
@@ -91,21 +92,21 @@ pub(super) fn url(instance: &Instance) -> String {
     )
 }
 
-/// Copies the contents of a PostgreSQL database into an empty one. Other processes may use the first one meanwhile.
+/// Copies the contents of a PostgreSQL database into an empty one. The source may remain in use during the copy.
 pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
     let mut dump = Command::new(program("pg_dump")?)
         .arg(format!("--dbname={from}"))
         .stdout(Stdio::piped())
         .spawn()
-        .context("starting pg_dump")?;
-    let contents = dump.stdout.take().context("pg_dump has no output")?;
+        .context("failed to start pg_dump")?;
+    let contents = dump.stdout.take().context("failed to capture pg_dump's stdout")?;
     let restored = Command::new(program("psql")?)
         .args(["--quiet", "--no-psqlrc", "--set=ON_ERROR_STOP=1"])
         .arg(format!("--dbname={to}"))
         .stdin(contents)
         .stdout(Stdio::null())
         .status()
-        .context("starting psql")?;
+        .context("failed to start psql")?;
     let dumped = dump.wait()?;
     ensure!(
         dumped.success() && restored.success(),
@@ -114,7 +115,7 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Path of a program in `HEARTH_TEST_POSTGRES_BIN`, or else on the search path.
+/// Locates a binary in `HEARTH_TEST_POSTGRES_BIN` if that is set, otherwise on the search path.
 pub(super) fn program(name: &str) -> Result<PathBuf> {
     if let Some(directory) = std::env::var_os("HEARTH_TEST_POSTGRES_BIN") {
         return Ok(Path::new(&directory).join(name));

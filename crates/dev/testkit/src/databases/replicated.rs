@@ -1,4 +1,4 @@
-//! Databases that outlive a server, and a pooler.
+//! High-availability database setups: PostgreSQL replication, MariaDB Galera and the PgBouncer connection pooler.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub struct PostgresPair {
 }
 
 impl PostgresPair {
-    /// Starts both. The second one is the primary, so that a client has to look for it.
+    /// Starts both servers. The second is the primary, so clients cannot simply use the first host in the URL.
     pub fn start(ports: [u16; 2]) -> Result<Self> {
         let servers = [Server::start_on_port(ports[0])?, Server::start_on_port(ports[1])?];
         Self::replicate(servers, ports)
@@ -42,7 +42,7 @@ impl PostgresPair {
         Ok(pair)
     }
 
-    /// URL with both hosts.
+    /// Returns a multi-host URL that lists both servers.
     #[must_use]
     pub fn url(&self) -> String {
         let [one, other] = self.ports;
@@ -50,37 +50,37 @@ impl PostgresPair {
         format!("postgres://postgres@{host}:{one},{host}:{other}/postgres")
     }
 
-    /// Port of the primary.
+    /// Returns the current primary's port.
     #[must_use]
     pub fn primary_port(&self) -> u16 {
         self.ports[self.primary]
     }
 
-    /// The primary.
+    /// Returns the current primary.
     pub fn primary(&mut self) -> &mut Server {
         &mut self.servers[self.primary]
     }
 
-    /// The standby; after [`Self::promote`] the former primary.
+    /// Returns the standby, which after [`Self::promote`] is the former primary.
     pub fn standby(&mut self) -> &mut Server {
         &mut self.servers[1 - self.primary]
     }
 
-    /// Lets the primary go on alone. The standby gets no more changes.
+    /// Disconnects the standby. The primary keeps accepting writes without replicating them.
     pub fn stop_replication(&mut self) -> Result<()> {
         set(self.primary(), "synchronous_standby_names", "")?;
         set(self.standby(), "primary_conninfo", "")?;
         self.primary().wait_for("SELECT COUNT(*) FROM pg_stat_replication", "0")
     }
 
-    /// Makes the standby the primary. It has no standby itself.
+    /// Promotes the standby to primary. The new primary runs without a standby.
     pub fn promote(&mut self) -> Result<()> {
         self.primary = 1 - self.primary;
         set(self.primary(), "synchronous_standby_names", "")?;
         self.primary().query("SELECT pg_promote()").map(drop)
     }
 
-    /// Makes the other server a copy of the primary, and waits until it is its synchronous standby.
+    /// Recreates the standby from a base backup of the primary and waits until replication is synchronous.
     pub fn rebuild_standby(&mut self) -> Result<()> {
         let port = self.primary_port().to_string();
         let standby = self.standby();
@@ -116,8 +116,8 @@ fn set(server: &Server, name: &str, value: &str) -> Result<()> {
     server.query("SELECT pg_reload_conf()").map(drop)
 }
 
-/// Starts PgBouncer on `port`, in front of the database at the port `target`. `mode` is its `pool_mode`. It has few
-/// connections, so that its clients have to share them.
+/// Starts PgBouncer on `port` with the given `pool_mode`, proxying to the database on port `target`. The pool is kept
+/// small to force clients to share connections.
 pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     let pgbouncer = testenv::programs::find("pgbouncer")?;
     let instance = Instance::on_port(Kind::Postgres, port)?;
@@ -136,10 +136,10 @@ pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     Ok(server)
 }
 
-/// A MariaDB Galera cluster of three, with the database `hearth`.
+/// A three-member MariaDB Galera cluster with a database named `hearth`.
 pub struct Galera {
     servers: Vec<Server>,
-    /// For each member: the ports for clients, for replication, for missed changes, and for a whole copy.
+    /// Each member's ports: client, replication, incremental state transfer (IST) and state snapshot transfer (SST).
     ports: [[u16; 4]; 3],
 }
 
@@ -165,14 +165,14 @@ impl Galera {
         Ok(galera)
     }
 
-    /// URL with all hosts.
+    /// Returns a multi-host URL that lists all members.
     #[must_use]
     pub fn url(&self) -> String {
         let hosts = self.ports.map(|[port, ..]| format!("127.0.0.1:{port}"));
         format!("mysql://root@{}/hearth", hosts.join(","))
     }
 
-    /// A member, from 0 to 2.
+    /// Returns the member at the given index (0 to 2).
     pub fn member(&mut self, member: usize) -> &mut Server {
         &mut self.servers[member]
     }

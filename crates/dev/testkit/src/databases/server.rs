@@ -1,4 +1,4 @@
-//! A private database server that ends with its owner.
+//! A private database server that shuts down when its owner is dropped or killed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv4Addr};
@@ -13,15 +13,15 @@ use anyhow::{Context, Result, ensure};
 use super::unprivileged::UnprivilegedUser;
 use super::{Kind, mariadb, mysql, postgres};
 
-/// Timeout for a start, which takes a second or two on an idle machine.
+/// Startup timeout. Starting normally takes a second or two on an idle machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Safety of commits.
+/// The durability guarantee for committed transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// As in production; for measurements.
+    /// Production durability, for benchmarks.
     Full,
-    /// Commits survive the death of any process, but not a power failure. Makes tests faster.
+    /// Commits survive a process crash but not a power failure, which speeds up tests.
     Relaxed,
 }
 
@@ -34,33 +34,34 @@ pub struct Server {
     answers: BufReader<ChildStdout>,
 }
 
-/// A network in which a server is also reachable by TCP, without a password.
+/// A private network in which the server also accepts TCP connections, without a password.
 #[derive(Clone)]
 pub struct Network {
-    /// Command that runs another command inside that network, such as `ip netns exec`.
+    /// Prefix that runs a command inside the network, such as `ip netns exec`.
     pub enter_command: Vec<String>,
-    /// The server's address in it.
+    /// The server's IP address in the network.
     pub address: IpAddr,
 }
 
-/// Files, user and network of one database server.
+/// The directories, OS user and network settings of a database server.
 pub(super) struct Instance {
-    /// Deleted with the server.
+    /// Temporary directory, deleted when the server is dropped.
     pub(super) directory: PathBuf,
-    /// Data directory: inside `directory`, or a permanent one elsewhere.
+    /// Data directory, either inside `directory` or in a persistent location.
     pub(super) data: PathBuf,
-    /// The user to run as, if we are root: these servers refuse to run as root.
+    /// The user to switch to when the tests run as root, which database servers do not allow.
     user: Option<UnprivilegedUser>,
     pub(super) network: Option<Network>,
-    /// TCP port in `network`, or else on the loopback address.
+    /// TCP port to listen on, in `network` if set and on the loopback interface otherwise.
     pub(super) port: Option<u16>,
 }
 
-/// Shell script that supervises the server: starts and stops it on command. When the pipe closes, because the owner is
-/// done or dead, it ends the server and removes its directory. `$1` is the directory, the rest the command.
+/// Shell script that starts and stops the server in response to commands on stdin. When the owner closes the pipe or
+/// dies, the script stops the server and removes its directory. `$1` is the directory, and the remaining arguments are
+/// the server command.
 const SUPERVISOR: &str = r#"
 directory=$1; shift
-# The owner may die before it reads an answer.
+# The owner may die before it reads a reply.
 trap : PIPE
 children() { cat "/proc/$server/task/$server/children" 2>/dev/null || pgrep -P "$server" 2>/dev/null; }
 signal() { [ -n "$server" ] && kill -"$1" "$server" $(children) 2>/dev/null; }
@@ -79,7 +80,7 @@ rm -rf "$directory"
 "#;
 
 impl Server {
-    /// Creates and starts an empty server. Takes seconds.
+    /// Initializes and starts an empty server, which takes a few seconds.
     pub fn start(kind: Kind, durability: Durability) -> Result<Self> {
         Self::start_on(kind, durability, None, None)
     }
@@ -89,7 +90,7 @@ impl Server {
         Self::start_on(Kind::Postgres, durability, None, Some(network))
     }
 
-    /// Starts a server on a permanent data directory, with the data of an earlier run if there is any.
+    /// Starts a server with a persistent data directory, reusing any data from an earlier run.
     pub fn start_in(kind: Kind, durability: Durability, data: &Path) -> Result<Self> {
         Self::start_on(kind, durability, Some(data), None)
     }
@@ -109,7 +110,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts a PostgreSQL server on a port of the loopback address. Its limits are those of a new installation.
+    /// Starts a PostgreSQL server on a loopback port, with the default limits of a fresh installation.
     pub fn start_on_port(port: u16) -> Result<Self> {
         Self::launch(
             Kind::Postgres,
@@ -123,9 +124,9 @@ impl Server {
         Self::launch(Kind::Mysql, Instance::on_port(Kind::Mysql, port)?, Durability::Relaxed)
     }
 
-    /// Starts the supervisor of a server, but not the server.
+    /// Spawns the supervisor without starting the server.
     pub(super) fn supervise(kind: Kind, instance: Instance, server: &Command) -> Result<Self> {
-        // PostgreSQL has to end its children, and to free its shared memory.
+        // PostgreSQL needs a chance to terminate its children and free its shared memory.
         let stop_signal = if instance.has("PG_VERSION") { "QUIT" } else { "KILL" };
         let mut supervisor = Command::new("sh");
         supervisor
@@ -136,15 +137,17 @@ impl Server {
             .args(enter_command)
             .arg(server.get_program())
             .args(server.get_args());
-        // Its own process group: a signal to the tests' group must not end it before it has cleaned up.
+        // Use a separate process group so that a signal sent to the tests cannot kill the supervisor before it cleans
+        // up.
         supervisor.env("HEARTH_STOP_SIGNAL", stop_signal).process_group(0);
         let mut supervisor = supervisor
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("starting sh")?;
+            .context("failed to start sh")?;
+
         let commands = supervisor.stdin.take();
-        let answers = BufReader::new(supervisor.stdout.take().context("the supervisor has no output")?);
+        let answers = BufReader::new(supervisor.stdout.take().context("failed to capture the supervisor's stdout")?);
         Ok(Self {
             kind,
             instance,
@@ -154,7 +157,7 @@ impl Server {
         })
     }
 
-    /// URL of the server's default database.
+    /// Returns the URL of the server's default database.
     #[must_use]
     pub fn url(&self) -> String {
         match self.kind {
@@ -163,17 +166,17 @@ impl Server {
         }
     }
 
-    /// Kills the server. It is unreachable until [`Server::resume`].
+    /// Stops the server abruptly, leaving it unreachable until [`Server::resume`].
     pub fn pause(&mut self) -> Result<()> {
         self.command("stop", "stopped")
     }
 
-    /// Kills all processes of the server, so that they tell their clients nothing.
+    /// Sends SIGKILL to all server processes, so clients get no shutdown notice.
     pub fn kill(&mut self) -> Result<()> {
         self.command("kill", "killed")
     }
 
-    /// Runs statements with the database's own client. Returns the rows, one in each line.
+    /// Runs statements with the database's command-line client and returns the output, one row per line.
     pub fn query(&self, sql: &str) -> Result<String> {
         let output = match self.kind {
             Kind::Postgres => postgres::client(&self.instance, sql)?,
@@ -188,24 +191,24 @@ impl Server {
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
 
-    /// Waits until a query has this result.
+    /// Polls a query until it returns `expected`.
     pub fn wait_for(&self, sql: &str, expected: &str) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         while !self.query(sql).is_ok_and(|result| result == expected) {
-            ensure!(Instant::now() < deadline, "{sql} is not {expected}: see {}", self.log());
+            ensure!(Instant::now() < deadline, "timed out waiting for {sql} to return {expected}; server log: {}", self.log());
             std::thread::sleep(Duration::from_millis(50));
         }
         Ok(())
     }
 
-    /// Starts the server again. Committed data is still there.
+    /// Restarts the server with its committed data and waits until it accepts connections.
     pub fn resume(&mut self) -> Result<()> {
         self.command("start", "started")?;
         let deadline = Instant::now() + START_TIMEOUT;
         while !self.is_ready()? {
             ensure!(
                 Instant::now() < deadline,
-                "{} does not start: see {}",
+                "{} failed to start; server log: {}",
                 self.kind,
                 self.log()
             );
@@ -214,12 +217,12 @@ impl Server {
         Ok(())
     }
 
-    /// Stops the server's processes without closing connections: queries hang until [`Server::unfreeze`].
+    /// Suspends the server's processes without closing connections, so queries hang until [`Server::unfreeze`].
     pub fn freeze(&mut self) -> Result<()> {
         self.command("freeze", "frozen")
     }
 
-    /// Continues after [`Server::freeze`].
+    /// Resumes the processes suspended by [`Server::freeze`].
     pub fn unfreeze(&mut self) -> Result<()> {
         self.command("unfreeze", "unfrozen")
     }
@@ -240,15 +243,15 @@ impl Server {
     }
 
     fn command(&mut self, command: &str, expected: &str) -> Result<()> {
-        let commands = self.commands.as_mut().context("the supervisor has ended")?;
-        writeln!(commands, "{command}").context("the supervisor has ended")?;
+        let commands = self.commands.as_mut().context("the supervisor has exited")?;
+        writeln!(commands, "{command}").context("the supervisor has exited")?;
         let mut answer = String::new();
         self.answers
             .read_line(&mut answer)
-            .context("the supervisor has ended")?;
+            .context("the supervisor has exited")?;
         ensure!(
             answer.trim() == expected,
-            "the supervisor of {} answered {answer:?}",
+            "unexpected reply from the {} supervisor: {answer:?}",
             self.kind
         );
         Ok(())
@@ -263,7 +266,7 @@ impl Server {
         Ok(ping.status()?.success())
     }
 
-    /// Everything that the server has logged.
+    /// Returns the contents of the server log.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.instance.directory.join("log")).unwrap_or_default()
@@ -287,13 +290,14 @@ impl Instance {
 
     fn new(kind: Kind, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
         kind.prerequisite().context("SQLite has no server")?.require()?;
-        // Always in /tmp, whatever TMPDIR says: the path of a socket must be short.
+        // Ignore TMPDIR, because Unix socket paths must be short.
         let directory = tempfile::Builder::new().prefix("hearth-db-").tempdir_in("/tmp")?.keep();
-        // The socket admits anyone who can reach it as a superuser.
+        // Anyone who can reach the socket gets superuser access.
         std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o700))?;
         if let Some(data) = data {
-            std::fs::create_dir_all(data).with_context(|| format!("making {}", data.display()))?;
+            std::fs::create_dir_all(data).with_context(|| format!("failed to create {}", data.display()))?;
         }
+
         let tools = testenv::programs::tools_directory();
         let needed: Vec<&Path> = tools
             .as_deref()
@@ -306,6 +310,7 @@ impl Instance {
                 user.take_ownership(path)?;
             }
         }
+
         Ok(Self {
             data: data.map_or_else(|| directory.join("data"), Path::to_path_buf),
             directory,
@@ -315,19 +320,19 @@ impl Instance {
         })
     }
 
-    /// The address that clients use with `port`.
+    /// Returns the IP address on which `port` is reachable.
     pub(super) fn host(&self) -> IpAddr {
         self.network
             .as_ref()
             .map_or(Ipv4Addr::LOCALHOST.into(), |network| network.address)
     }
 
-    /// True if the data directory has this file, from an earlier start.
+    /// Returns whether `file` already exists in the data directory.
     pub(super) fn has(&self, file: &str) -> bool {
         self.data.join(file).exists()
     }
 
-    /// A command that runs as the server's user.
+    /// Builds a command that runs as the server's user.
     pub(super) fn command(&self, program: &Path) -> Command {
         match &self.user {
             Some(user) => user.command(program),
@@ -340,7 +345,7 @@ impl Instance {
         let output = command
             .stdin(Stdio::null())
             .output()
-            .with_context(|| format!("running {command:?}"))?;
+            .with_context(|| format!("failed to run {command:?}"))?;
         ensure!(
             output.status.success(),
             "{command:?}: {}",

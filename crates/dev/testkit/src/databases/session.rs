@@ -22,7 +22,7 @@ impl Session {
         Ok(Self::Mysql(MySqlConnection::connect(url).await?))
     }
 
-    /// Runs statements, separated by semicolons, and counts the rows that they return.
+    /// Runs semicolon-separated statements and returns the number of result rows.
     pub async fn run(&mut self, sql: &str) -> Result<usize> {
         let sql = AssertSqlSafe(sql.to_owned());
         Ok(match self {
@@ -35,7 +35,7 @@ impl Session {
     pub async fn wait_for_row(&mut self, sql: &str) -> Result<()> {
         let deadline = Instant::now() + Duration::from_secs(60);
         while self.run(sql).await? == 0 {
-            ensure!(Instant::now() < deadline, "no row for {sql}");
+            ensure!(Instant::now() < deadline, "timed out waiting for a row from {sql}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())

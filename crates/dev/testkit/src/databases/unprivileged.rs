@@ -1,4 +1,4 @@
-//! Runs database servers as `nobody` when the tests run as root, which PostgreSQL refuses.
+//! Runs database servers as `nobody` when the tests run as root, which PostgreSQL does not allow.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use nix::unistd::{Uid, User};
 
-/// The user `nobody`, who exists even where no database package has been installed.
+/// The `nobody` user, which exists even if no database package is installed.
 pub(super) struct UnprivilegedUser {
     user: User,
     /// Lets the server reach a checkout in a private directory such as `/root`.
@@ -14,12 +14,12 @@ pub(super) struct UnprivilegedUser {
 }
 
 impl UnprivilegedUser {
-    /// Returns the user, with the least privilege that reaches `directories`, or `None` if this process is not root.
+    /// Returns the user with the least privilege needed to access `directories`, or `None` if this process is not root.
     pub(super) fn if_root(directories: &[&Path]) -> Result<Option<Self>> {
         if !Uid::effective().is_root() {
             return Ok(None);
         }
-        let user = User::from_name("nobody")?.context("the user nobody does not exist")?;
+        let user = User::from_name("nobody")?.context("user `nobody` not found")?;
 
         // Containers usually have the second capability but not the first.
         for capability in [None, Some("dac_read_search"), Some("dac_override")] {
@@ -31,7 +31,7 @@ impl UnprivilegedUser {
                 return Ok(Some(candidate));
             }
         }
-        bail!("setpriv is missing, or the user nobody cannot read target/: run this as an ordinary user")
+        bail!("setpriv is missing or user `nobody` cannot read target/; run the tests as a non-root user")
     }
 
     fn can_enter(&self, directory: &Path) -> bool {
@@ -39,7 +39,7 @@ impl UnprivilegedUser {
         outcome.is_ok_and(|output| output.status.success())
     }
 
-    /// A command that runs `program` as this user.
+    /// Builds a command that runs `program` as this user.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("setpriv");
         command.arg(format!("--reuid={}", self.user.uid));
@@ -54,7 +54,7 @@ impl UnprivilegedUser {
         command
     }
 
-    /// Recursive, because a persistent data directory may have been created by another user.
+    /// Changes ownership recursively, because a persistent data directory may have been created by another user.
     pub(super) fn take_ownership(&self, directory: &Path) -> Result<()> {
         let mut chown = Command::new("chown");
         chown

@@ -1,5 +1,7 @@
-//! Accepts any certificate of a server. The tests of `transport`, and `bench`, include this file. With a dependency on
-//! this crate, they would take long to build.
+//! A TLS verifier that accepts any server certificate.
+//!
+//! `bench` and the `transport` tests include this file directly, because depending on this crate would slow their
+//! builds.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use rustls::{
 #[derive(Debug)]
 pub(super) struct AcceptAnyCertificate {
     pub(super) provider: Arc<CryptoProvider>,
-    /// Whether the server must have the key of its certificate.
+    /// Whether the server must prove possession of the certificate's private key.
     pub(super) checks_signatures: bool,
 }
 

@@ -1,7 +1,7 @@
-//! A cluster of several servers on this machine, to try things out: `cargo xtask cluster`.
+//! Runs a multi-node cluster on this machine for manual testing. Started by `cargo xtask cluster`.
 //!
-//! `local_cluster HEARTH DIRECTORY NODES` runs that many `hearth` processes over its own PostgreSQL until it is
-//! interrupted. All data is below the directory; a later run on the same directory continues with it.
+//! `local_cluster HEARTH DIRECTORY NODES` runs `NODES` `hearth` processes against a private PostgreSQL server until
+//! interrupted. All data is kept in `DIRECTORY` and reused by later runs.
 
 mod node;
 
@@ -21,13 +21,13 @@ use tokio::{
 
 use node::Node;
 
-/// Accounts that can log in.
+/// Demo accounts created at startup.
 const ACCOUNTS: [&str; 2] = ["romeo", "juliet"];
-/// Public knowledge, so the servers listen on loopback only.
+/// This password is public, so the nodes listen only on the loopback interface.
 const PASSWORD: &str = "wherefore";
-/// Timeout for the servers to form a cluster.
+/// Time allowed for the nodes to form a cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval for checking the servers.
+/// Interval between node status checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[tokio::main(flavor = "current_thread")]
@@ -45,13 +45,13 @@ async fn run() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let mut next = || arguments.next().context("usage: local_cluster HEARTH DIRECTORY NODES");
     let (hearth, directory) = (PathBuf::from(next()?), PathBuf::from(next()?));
-    let count: u16 = next()?.parse().context("how many servers?")?;
-    ensure!((1..=9).contains(&count), "1 to 9 servers: their ports are 100 apart");
+    let count: u16 = next()?.parse().context("invalid node count")?;
+    ensure!((1..=9).contains(&count), "node count must be between 1 and 9, because ports are spaced 100 apart");
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
 
-    // Relaxed is enough: committed data survives the death of processes, and here only processes die.
+    // Relaxed durability is enough, because the only failures exercised here are process crashes.
     let database = Server::start_in(Kind::Postgres, Durability::Relaxed, &directory.join("postgres"))
-        .with_context(|| format!("PostgreSQL, with its data in {}", directory.display()))?;
+        .with_context(|| format!("failed to start PostgreSQL in {}", directory.display()))?;
     let url = database.url();
     let mut nodes: Vec<_> = (1..=count).map(|it| Node::new(it, &hearth, &directory, &url)).collect();
     let result = tokio::select! {
@@ -59,6 +59,7 @@ async fn run() -> Result<()> {
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
+
     println!("\nstopping …");
     for node in &mut nodes {
         node.request_stop();
@@ -69,11 +70,12 @@ async fn run() -> Result<()> {
     result
 }
 
-/// Starts everything, prints instructions and supervises the servers until interrupted.
+/// Starts the nodes, forms the cluster, prints instructions and supervises the nodes until interrupted.
 async fn run_cluster(nodes: &mut [Node]) -> Result<()> {
     for node in &mut *nodes {
         node.start().await?;
     }
+
     let first = &nodes[0];
     let accounts: String = ACCOUNTS
         .iter()
@@ -82,32 +84,33 @@ async fn run_cluster(nodes: &mut [Node]) -> Result<()> {
     first
         .hearth(&["account", "import", "--skip-existing"], &accounts)
         .await?;
+
     let began = Instant::now();
     first.hearth(&["cluster", "enable"], "").await?;
     while members(first).await? < nodes.len() {
         ensure!(
             began.elapsed() < JOIN_TIMEOUT,
-            "the servers did not form a cluster; see their logs: {}",
+            "the nodes failed to form a cluster; see the logs: {}",
             first.log().with_file_name("*.log").display()
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    println!("{} servers are one cluster after {:.1?}.", nodes.len(), began.elapsed());
+    println!("Formed a {}-node cluster in {:.1?}.", nodes.len(), began.elapsed());
     print_instructions(nodes);
     supervise(nodes).await
 }
 
-/// Number of cluster members.
+/// Returns the number of cluster members that `node` reports.
 async fn members(node: &Node) -> Result<usize> {
     let printed = node.hearth(&["cluster", "nodes", "--json"], "").await?;
     let rows: Value = serde_json::from_str(&printed)?;
-    let rows = rows.as_array().context("nodes are a list")?;
+    let rows = rows.as_array().context("expected a JSON array of nodes")?;
     let is_member = |row: &&Value| row["state"] == "member" && !row["sessions"].is_null();
     Ok(rows.iter().filter(is_member).count())
 }
 
 fn print_instructions(nodes: &[Node]) {
-    println!("\n  server  STARTTLS        direct TLS      monitoring             cluster         process");
+    println!("\n  node    STARTTLS        direct TLS      monitoring             cluster         PID");
     for node in nodes {
         println!("  {node}");
     }
@@ -119,14 +122,14 @@ fn print_instructions(nodes: &[Node]) {
 Accounts: romeo@localhost and juliet@localhost, password {PASSWORD}. The certificates are self-signed.
 
 Try it:
-  log in as romeo at {first_name} and as juliet at {last_name}: they can chat
-  see who is in the cluster      {hearth} --data-dir {data} cluster nodes
-  switch it off, and on again    {hearth} --data-dir {data} cluster disable
-                                 {hearth} --data-dir {data} cluster enable
-  kill a server                  kill -9 {pid}
-  start it again                 type its number here, and Enter
-  read what the servers say      tail -f {logs}
-  end everything                 Ctrl-C
+  log in as romeo on {first_name} and as juliet on {last_name}, then chat across nodes
+  list the cluster's nodes       {hearth} --data-dir {data} cluster nodes
+  disable clustering             {hearth} --data-dir {data} cluster disable
+  re-enable clustering           {hearth} --data-dir {data} cluster enable
+  kill a node                    kill -9 {pid}
+  restart a node                 type its number here and press Enter
+  follow the logs                tail -f {logs}
+  stop the cluster               Ctrl-C
 ",
         first_name = first.name(),
         last_name = last.name(),
@@ -135,7 +138,7 @@ Try it:
     );
 }
 
-/// Reports servers that have ended, and starts those whose numbers are typed.
+/// Reports nodes that exit, and restarts a node when the user enters its number.
 async fn supervise(nodes: &mut [Node]) -> Result<()> {
     let mut lines = typed_lines();
     loop {
@@ -149,20 +152,20 @@ async fn supervise(nodes: &mut [Node]) -> Result<()> {
                 Some(node) if node.pid().is_some() => println!("{} is already running", node.name()),
                 Some(node) => match node.start().await {
                     Ok(()) => println!("  {node}"),
-                    Err(error) => println!("{} does not start: {error:#}", node.name()),
+                    Err(error) => println!("failed to start {}: {error:#}", node.name()),
                 },
-                None => println!("a number from 1 to {} starts that server again", nodes.len()),
+                None => println!("enter a number from 1 to {} to restart that node", nodes.len()),
             }
         }
         for node in &mut *nodes {
             if let Some(status) = node.take_exit_status() {
-                println!("{} has ended: {status}; type its number to start it again", node.name());
+                println!("{} exited ({status}); enter its number to restart it", node.name());
             }
         }
     }
 }
 
-/// Lines from standard input. The reading thread is never joined.
+/// Forwards lines from standard input on a detached thread.
 fn typed_lines() -> mpsc::Receiver<String> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::spawn(move || {
@@ -175,17 +178,17 @@ fn typed_lines() -> mpsc::Receiver<String> {
     lines
 }
 
-/// The next typed line, if one comes within [`POLL_INTERVAL`].
+/// Returns the next input line, or `None` if none arrives within [`POLL_INTERVAL`].
 async fn next(lines: &mut mpsc::Receiver<String>) -> Option<String> {
     let line = tokio::time::timeout(POLL_INTERVAL, lines.recv()).await.ok()?;
     if line.is_none() {
-        // Standard input is closed.
+        // Standard input is closed, so sleep to keep the caller from spinning.
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     line
 }
 
-/// The path relative to the current directory, if it is below it.
+/// Formats a path relative to the current directory where possible.
 fn display(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()

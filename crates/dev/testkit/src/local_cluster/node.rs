@@ -1,4 +1,4 @@
-//! One server process of the local cluster.
+//! Manages one `hearth` process in the local cluster.
 
 use std::{
     ffi::OsString,
@@ -15,14 +15,13 @@ use tokio::{
     process::{Child, Command},
 };
 
-/// Timeout for a start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for an orderly stop, which hands sessions over to other servers.
+/// Timeout for a graceful shutdown, during which the node hands its sessions over to peers.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval for checking the ready file.
+/// Polling interval for the ready file.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A server that may be running.
+/// A cluster node, either running or stopped.
 pub(crate) struct Node {
     number: u16,
     hearth: PathBuf,
@@ -33,7 +32,7 @@ pub(crate) struct Node {
 
 struct Running {
     process: Child,
-    /// A shell that stops the server when this process ends, even if it is killed.
+    /// A shell that terminates the node when this process exits, even if it is killed.
     lifeline: Child,
     pid: u32,
 }
@@ -65,41 +64,43 @@ impl Node {
         self.directory.join(self.name()).with_extension("log")
     }
 
-    /// Process id while the server runs.
+    /// Returns the process ID, or `None` if the node is not running.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.running.as_ref().map(|running| running.pid)
     }
 
-    /// Starts the server and waits until it accepts clients.
+    /// Starts the node and waits until it accepts clients.
     pub(crate) async fn start(&mut self) -> Result<()> {
         let ready = self.directory.join(self.name()).with_extension("ready");
         if ready.exists() {
             fs::remove_file(&ready)?;
         }
+
         let log = File::options().create(true).append(true).open(self.log())?;
         let mut command = self.command();
         command.arg("run").arg("--ready-file").arg(&ready);
-        // Its own process group: Ctrl-C reaches only this program, which then stops the servers in order.
+        // Use a separate process group so that Ctrl-C reaches only this process, which then stops the nodes gracefully.
         command.process_group(0).kill_on_drop(true);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let process = command.spawn().context("cannot start hearth")?;
-        let pid = process.id().context("a process that was just started has a number")?;
+        let process = command.spawn().context("failed to start hearth")?;
+        let pid = process.id().context("spawned process has no PID")?;
         let lifeline = Command::new("sh")
             .args(["-c", r#"read -r line; kill -TERM "$0""#, &pid.to_string()])
             .process_group(0)
             .stdin(Stdio::piped())
             .kill_on_drop(false)
             .spawn()
-            .context("cannot start sh")?;
+            .context("failed to start sh")?;
         self.running = Some(Running { process, lifeline, pid });
+
         let began = Instant::now();
         while !ready.exists() {
             if let Some(status) = self.take_exit_status() {
-                bail!("{} has ended: {status}; see {}", self.name(), self.log().display());
+                bail!("{} exited ({status}); see {}", self.name(), self.log().display());
             }
             ensure!(
                 began.elapsed() < START_TIMEOUT,
-                "{} is not ready: see {}",
+                "{} did not become ready; see {}",
                 self.name(),
                 self.log().display()
             );
@@ -108,36 +109,36 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the exit status once, after the server has ended.
+    /// Returns the exit status if the node has exited since the last call.
     pub(crate) fn take_exit_status(&mut self) -> Option<ExitStatus> {
         let running = self.running.as_mut()?;
         let status = running.process.try_wait().ok()??;
-        // Stop the watching shell: the process id may soon be reused.
+        // Kill the watchdog so that it cannot signal a reused PID.
         let _ = running.lifeline.start_kill();
         self.running = None;
         Some(status)
     }
 
-    /// Requests an orderly stop.
+    /// Requests a graceful shutdown by closing the watchdog's stdin.
     pub(crate) fn request_stop(&mut self) {
         if let Some(running) = &mut self.running {
             drop(running.lifeline.stdin.take());
         }
     }
 
-    /// Waits for the end of the process, and kills it after [`STOP_TIMEOUT`].
+    /// Waits for the process to exit, killing it after [`STOP_TIMEOUT`].
     pub(crate) async fn wait_for_exit(&mut self) {
         if let Some(mut running) = self.running.take()
             && tokio::time::timeout(STOP_TIMEOUT, running.process.wait())
                 .await
                 .is_err()
         {
-            println!("{} did not end in {STOP_TIMEOUT:?} and is killed", self.name());
+            println!("{} did not exit within {STOP_TIMEOUT:?}; killing it", self.name());
             let _ = running.process.kill().await;
         }
     }
 
-    /// Runs another `hearth` command on this server's data directory. Returns its output.
+    /// Runs a `hearth` subcommand against this node's data directory and returns its output.
     pub(crate) async fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = self.command();
         command.args(arguments).kill_on_drop(true);
@@ -145,9 +146,9 @@ impl Node {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let mut child = command.spawn().context("cannot start hearth")?;
-        let mut stdin = child.stdin.take().context("the standard input was asked for")?;
-        // A failed write is no error: some commands do not read their input. The exit status decides.
+        let mut child = command.spawn().context("failed to start hearth")?;
+        let mut stdin = child.stdin.take().context("failed to open hearth's stdin")?;
+        // Some commands never read their input, so ignore write errors and rely on the exit status.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
         let output = child.wait_with_output().await?;
@@ -160,7 +161,7 @@ impl Node {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// A `hearth` command with this server's settings only.
+    /// Builds a `hearth` command with this node's configuration, dropping inherited `HEARTH_*` variables.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.hearth);
         let is_ours = |key: &OsString| key.to_string_lossy().starts_with("HEARTH_");
@@ -187,8 +188,8 @@ impl Node {
         command
     }
 
-    /// Ports for STARTTLS, direct TLS, servers of other domains, web clients, web clients with TLS, console and
-    /// monitoring, console with TLS, cluster.
+    /// Returns the ports for c2s STARTTLS, c2s direct TLS, s2s, HTTP, HTTPS, the admin console and monitoring, the
+    /// admin console over TLS, and cluster traffic.
     fn ports(&self) -> [u16; 8] {
         let index = self.number - 1;
         let console = 9090 + 100 * index;
@@ -206,7 +207,7 @@ impl Node {
 }
 
 impl fmt::Display for Node {
-    /// One row of the printed table.
+    /// Formats the node as a row of the status table.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [starttls, direct_tls, _, _, _, admin, _, cluster] = self.ports().map(|port| format!("127.0.0.1:{port}"));
         let pid = self.pid().map_or_else(|| "-".to_owned(), |pid| pid.to_string());

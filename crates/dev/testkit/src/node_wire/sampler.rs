@@ -1,7 +1,8 @@
-//! A deserializer that makes up values: options are present, and collections have one element.
+//! A deserializer that synthesizes sample values, in which options are `Some` and collections have one element.
 //!
-//! The first sample takes the first variant of every enum. When it meets an enum for the first time, it queues one more
-//! sample for each other variant. A recursive type therefore needs an enum whose first variant ends the recursion.
+//! The first sample uses the first variant of every enum. Whenever the sampler encounters a new enum, it queues an
+//! extra sample for each remaining variant. A recursive type therefore needs an enum whose first variant ends the
+//! recursion.
 
 use std::{
     any::type_name,
@@ -42,12 +43,12 @@ pub(super) fn samples<T: Deserialize<'static>>() -> Vec<(String, T)> {
 
 #[derive(Default)]
 struct Sampler {
-    /// Variants to take for the first enums of this sample.
+    /// Variant indices to choose for the current sample, in encounter order. Any further enums use variant 0.
     plan: Vec<usize>,
-    /// Variants taken so far in this sample.
+    /// Variant indices chosen so far for the current sample.
     chosen: Vec<usize>,
     description: String,
-    /// Plans of the remaining samples.
+    /// Plans for the remaining samples.
     queued: VecDeque<Vec<usize>>,
     known_enums: HashSet<&'static str>,
 }
@@ -66,7 +67,7 @@ impl Sampler {
         index
     }
 
-    /// Describes what `sample` generates as `label(…)`.
+    /// Runs `sample`, wrapping the description it produces in `label(…)`.
     fn group<T>(&mut self, label: &str, sample: impl FnOnce(&mut Self) -> T) -> T {
         self.description.push_str(label);
         self.description.push('(');

@@ -1,7 +1,7 @@
-//! Runs a single-server story again with every client on a different node: see [`across_nodes!`](crate::across_nodes).
+//! Reruns a single-node story with every client on a different node. See [`across_nodes!`](crate::across_nodes).
 //!
-//! The story's [`Harness`] is node 1 and hosts the first client. Every further full JID starts another node, to which it
-//! also reconnects. Each action of a client settles the cluster before it returns, so assertions need no waiting.
+//! The story's [`Harness`] is node 1 and serves the first client. Each additional full JID gets a new node, which is
+//! reused on reconnect. Every client action settles the cluster before returning, so assertions never have to wait.
 
 pub(crate) mod sockets;
 
@@ -26,8 +26,8 @@ use crate::{
     wire::DEADLINE,
 };
 
-/// Adds a test `across_nodes::NAME` for each named story of this module. It calls the story's test function, so the body
-/// is compiled only once.
+/// Generates an `across_nodes::NAME` test for each listed story in this module. The generated test calls the original
+/// function, so the body is compiled only once.
 #[macro_export]
 macro_rules! across_nodes {
     ($($story:ident),+ $(,)?) => {
@@ -76,7 +76,7 @@ pub fn run(story: fn()) {
     );
 }
 
-/// Settles the cluster after a story has called its router directly. Does nothing on a single server.
+/// Settles the cluster after a story has called its router directly. Does nothing unless the story runs across nodes.
 pub async fn settle(router: &Router) {
     if let Some(cluster) = StoryCluster::of(router) {
         cluster.settle().await;
@@ -92,21 +92,21 @@ pub(crate) struct StoryCluster {
     rooms: OnceLock<RoomSetup>,
     other_servers: Mutex<Option<OtherServers>>,
     nodes: Mutex<Vec<Arc<Harness>>>,
-    /// The client of each node, in the order of `nodes`. Held while a node starts.
+    /// The client assigned to each node, indexed like `nodes`. The lock is held while a node starts.
     clients: AsyncMutex<Vec<Jid>>,
-    /// Held while frames are delivered, which keeps each link in order.
+    /// Held while delivering frames, to preserve per-link ordering.
     delivery: Arc<AsyncMutex<()>>,
     /// Delivers frames while the story waits for work that depends on them.
     delivery_task: JoinHandle<()>,
 }
 
 impl StoryCluster {
-    /// Whether the current story runs across nodes.
+    /// Returns whether the current story runs across nodes.
     pub(crate) fn is_requested() -> bool {
         RUN.with_borrow(Option::is_some)
     }
 
-    /// The current story's cluster that contains this router.
+    /// Returns the current story's cluster that contains `router`, if any.
     pub(crate) fn of(router: &Router) -> Option<Arc<Self>> {
         let is_same = |other: &Arc<Router>| std::ptr::eq(Arc::as_ptr(other), router);
         let clusters = RUN.with_borrow(|run| run.as_ref().map(|run| run.clusters.clone()))?;
@@ -116,7 +116,7 @@ impl StoryCluster {
             .find(|cluster| cluster.routers().iter().any(is_same))
     }
 
-    /// Starts a cluster of one node, and returns the story's harness.
+    /// Starts a single-node cluster and returns the story's harness.
     pub(crate) async fn open(
         settings: LiveSettings,
         bounds: router::Settings,
@@ -126,7 +126,7 @@ impl StoryCluster {
         let file = cluster.dir.path().join("hearth.db");
         crate::databases::copy_sqlite_template(&file)
             .await
-            .expect("the template is copied");
+            .expect("failed to copy the database template");
 
         let delivery = Arc::new(AsyncMutex::new(()));
         let delivery_task = tokio::spawn(deliver(cluster.clone(), delivery.clone()));
@@ -148,7 +148,7 @@ impl StoryCluster {
         first.in_cluster(this)
     }
 
-    /// The node reserved for this client. Starts it if necessary.
+    /// Returns the node reserved for this client, starting it if necessary.
     pub(crate) async fn node_for(&self, client: &Jid) -> Arc<Harness> {
         let mut clients = self.clients.lock().await;
         let index = clients
@@ -167,7 +167,7 @@ impl StoryCluster {
     }
 
     async fn start_node(&self) -> Arc<Harness> {
-        let number = u16::try_from(self.nodes.lock().len() + 1).expect("there are few nodes");
+        let number = u16::try_from(self.nodes.lock().len() + 1).expect("node number should fit in u16");
         assert!(
             number <= NODES_MAX,
             "the story has too many clients for `across_nodes!`"
@@ -208,18 +208,18 @@ impl StoryCluster {
             "{client} shares node {node}"
         );
         for router in self.routers() {
-            assert_eq!(router.context().node_of(client), Some(node), "the node of {client}");
+            assert_eq!(router.context().node_of(client), Some(node), "wrong node for {client}");
         }
         update_run(|run| run.has_remote_client |= node > 1);
     }
 
-    /// Serves rooms on the nodes that start from now on.
+    /// Enables the MUC service on nodes started after this call.
     pub(crate) fn set_rooms(&self, rooms: RoomSetup) {
         assert_eq!(self.nodes.lock().len(), 1, "rooms must start before the second client");
-        assert!(self.rooms.set(rooms).is_ok(), "rooms start only once");
+        assert!(self.rooms.set(rooms).is_ok(), "rooms were already started");
     }
 
-    /// Connects all present and future nodes to the same remote servers.
+    /// Connects all current and future nodes to the same fake remote servers.
     pub(crate) fn set_other_servers(&self, other_servers: &OtherServers) {
         *self.other_servers.lock() = Some(other_servers.clone());
         for router in self.routers() {
@@ -232,7 +232,7 @@ impl StoryCluster {
         settle_nodes(&self.cluster, &self.delivery, self.routers())
     }
 
-    /// Whether no frame is queued or being handled.
+    /// Returns `true` if no frame is queued or being handled.
     pub(crate) fn is_quiet(&self) -> bool {
         is_quiet(&self.cluster, &self.delivery)
     }
@@ -249,10 +249,11 @@ impl Drop for StoryCluster {
 }
 
 fn update_run(update: impl FnOnce(&mut Run)) {
-    RUN.with_borrow_mut(|run| update(run.as_mut().expect("clients connect on the story's thread")));
+    RUN.with_borrow_mut(|run| update(run.as_mut().expect("clients must connect on the story's thread")));
 }
 
-/// Boxed, because every step of every story would otherwise embed this future.
+/// Runs delivery rounds until the cluster is idle. The future is boxed because every step of every story would
+/// otherwise embed it.
 fn settle_nodes<'a>(
     cluster: &'a ClusterHarness,
     delivery: &'a AsyncMutex<()>,
@@ -260,7 +261,7 @@ fn settle_nodes<'a>(
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let rounds = async { while !settle_once(cluster, delivery, &routers).await {} };
-        timeout(DEADLINE, rounds).await.expect("the cluster settles in time");
+        timeout(DEADLINE, rounds).await.expect("timed out waiting for the cluster to settle");
     })
 }
 
@@ -274,7 +275,7 @@ async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, router
         // Fails only if the story has made the database unavailable.
         let _ = router.storage().log().flush().await;
     }
-    // Gives untracked tasks a turn.
+    // Let untracked tasks run.
     tokio::task::yield_now().await;
 
     cluster.frames() == sent && is_quiet(cluster, delivery) && routers.iter().all(|router| router.is_settled())

@@ -1,4 +1,4 @@
-//! The network of a [`super::ClusterHarness`], and the cluster state that all of its nodes share.
+//! The in-memory network and shared cluster state behind a [`super::ClusterHarness`].
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
@@ -13,7 +13,7 @@ use protocol::Jid;
 use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
 use tokio::sync::{Notify, watch};
 
-/// Interval for checking whether a delayed decision may be made.
+/// Polling interval for delayed session moves and withdrawals.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -25,27 +25,30 @@ pub(super) struct FakeNetwork {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) routers: BTreeMap<u64, Weak<Router>>,
-    /// All published sessions. Every node sees changes at once.
+    /// All published sessions. Changes are immediately visible to every node.
     pub(super) table: HashMap<Jid, SessionEntry>,
+    /// Queued frames for each `(from, to)` link.
     pub(super) frames: BTreeMap<(u64, u64), VecDeque<Bytes>>,
+    /// The `(from, to)` links that are currently cut.
     pub(super) cuts: HashSet<(u64, u64)>,
     pub(super) members: watch::Sender<HashSet<u64>>,
+    /// Whether each node is active, i.e. not fenced.
     pub(super) until_active: HashMap<u64, watch::Sender<bool>>,
-    /// Frames that a node sent before it was expelled and others did not receive. They are returned to it when it joins
-    /// again.
+    /// Frames that were still undelivered when their sender was expelled. They are handed back when it rejoins.
     pub(super) unsent: HashMap<u64, Vec<(u64, Vec<Bytes>)>>,
-    /// Per node: number of session publications that stay undecided.
+    /// Number of upcoming session publications to leave undecided, per node.
     pub(super) undecided: HashMap<u64, u32>,
-    /// Per node: number of requests that time out.
+    /// Number of upcoming requests to time out, per target node.
     pub(super) unanswered: HashMap<u64, u32>,
+    /// Total number of frames sent.
     pub(super) sent: u64,
-    /// Number of frames that may wait for each link.
+    /// Maximum number of queued frames per link, or `None` for no limit.
     pub(super) window: Option<u32>,
     pub(super) decisions_delayed: bool,
     pub(super) withdrawals_delayed: bool,
 }
 
-/// One node's access to the network.
+/// A node's handle to the network.
 pub(super) struct Endpoint {
     pub(super) me: u64,
     pub(super) network: Arc<FakeNetwork>,
@@ -57,13 +60,15 @@ impl State {
         self.members.borrow().contains(&node)
     }
 
-    /// True if the next session of this node stays undecided.
+    /// Returns whether the node's next session publication should stay undecided, consuming one injected fault if so.
     pub(super) fn take_undecided(&mut self, node: u64) -> bool {
         decrement(&mut self.undecided, node)
     }
 
-    /// True if a request of `me` to this node times out. Also if `me` is no longer a member: it does not know whether
-    /// the other node still is. A node has no link to itself.
+    /// Returns whether a request from `me` to `node` times out.
+    ///
+    /// Apart from cuts and injected timeouts, this happens when a node addresses itself, since there is no such link,
+    /// and when `me` is no longer a member and so cannot know whether `node` still is.
     fn take_timeout(&mut self, me: u64, node: u64) -> bool {
         me == node
             || !self.is_member(me)
@@ -80,6 +85,7 @@ impl State {
         }
     }
 
+    /// Returns the routers of all members except `me`. Pass 0 to include every member.
     pub(super) fn others(&self, me: u64) -> Vec<(u64, Arc<Router>)> {
         self.members
             .borrow()
@@ -90,7 +96,7 @@ impl State {
     }
 }
 
-/// Decrements a counter. Returns true if it was above 0.
+/// Decrements a node's counter and returns whether it was positive.
 fn decrement(left: &mut HashMap<u64, u32>, node: u64) -> bool {
     let left = left.entry(node).or_default();
     let is_left = *left > 0;
@@ -99,6 +105,7 @@ fn decrement(left: &mut HashMap<u64, u32>, node: u64) -> bool {
 }
 
 impl FakeNetwork {
+    /// Pops a frame from an uncut link, returning `(from, to, target router, frame)`.
     pub(super) fn next(&self) -> Option<(u64, u64, Arc<Router>, Bytes)> {
         let mut state = self.state.lock();
         let State {
@@ -111,7 +118,7 @@ impl FakeNetwork {
         Some((*from, *to, router, queue.pop_front()?))
     }
 
-    /// Runs the work of a node until the node dies: the work of a dead node may never finish.
+    /// Runs `work`, canceling it if the node leaves the cluster, because a dead node's work may never finish.
     pub(super) async fn while_member<T>(&self, node: u64, work: impl Future<Output = T>) -> Option<T> {
         let mut members = self.state.lock().members.subscribe();
         tokio::select! {
@@ -144,7 +151,7 @@ impl Peers for Endpoint {
     fn until_active(&self) -> BoxFuture<()> {
         let mut until_active = self.until_active.clone();
         Box::pin(async move {
-            // The cluster is dropped: no node becomes active again.
+            // The cluster has been dropped, so the node will never become active again.
             if until_active.wait_for(|until_active| *until_active).await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -165,7 +172,7 @@ impl Peers for Endpoint {
     fn publish(&self, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
         let network = self.network.clone();
         Box::pin(async move {
-            // Lets other tasks publish first.
+            // Give other tasks a chance to publish first.
             tokio::task::yield_now().await;
             let mut state = network.state.lock();
             if !state.is_member(entry.node) || state.take_undecided(entry.node) {

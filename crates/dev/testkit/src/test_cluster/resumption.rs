@@ -1,4 +1,4 @@
-//! Clients that resume their streams on other nodes.
+//! Simulates stream resumption on a different node.
 
 use std::{collections::VecDeque, future::ready, sync::Arc};
 
@@ -9,7 +9,7 @@ use router::{BoxFuture, DetachResult, DetachedStream, Streams};
 use super::ClusterHarness;
 use crate::test_router::Client;
 
-/// The stream of one client. Another node can take it over.
+/// A stream registry that holds a single stream, ready to be handed over to another node.
 struct OneStream(Mutex<Option<DetachedStream>>);
 
 impl Streams for OneStream {
@@ -20,10 +20,10 @@ impl Streams for OneStream {
 }
 
 impl ClusterHarness {
-    /// Lets a client resume its stream on another node.
+    /// Resumes a client's stream on node `to` and settles the cluster.
     ///
     /// # Panics
-    /// If its session does not move.
+    /// If the session handover fails.
     pub async fn resume(&self, client: &Client, from: u64, to: u64) -> Client {
         let client = self.resume_unsettled(client, from, to).await;
         self.settle().await;
@@ -33,7 +33,7 @@ impl ClusterHarness {
     /// Like [`Self::resume`], but delivers no frames.
     ///
     /// # Panics
-    /// If the session does not move.
+    /// If the session handover fails.
     pub async fn resume_unsettled(&self, client: &Client, from: u64, to: u64) -> Client {
         let session = client.session.clone();
         let stream = DetachedStream {
@@ -46,6 +46,7 @@ impl ClusterHarness {
             .router
             .transfers()
             .set_streams(Arc::downgrade(&streams));
+
         let there = self.harness(to);
         let account = there.account(session.account.jid.as_str()).await;
         let request =
@@ -53,7 +54,7 @@ impl ClusterHarness {
                 .router
                 .transfers()
                 .take_over_session(&there.router, &account, session.client.clone(), Bytes::new());
-        let (session, _) = request.await.expect("the other node has the stream");
+        let (session, _) = request.await.expect("session handover failed");
         there.client_of(session)
     }
 }

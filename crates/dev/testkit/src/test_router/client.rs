@@ -1,4 +1,4 @@
-//! A client without a connection.
+//! A test client that drives a session directly, without a connection.
 
 use std::{
     collections::VecDeque,
@@ -15,21 +15,21 @@ use tokio::time::timeout;
 use super::{element, matches_element, stanza};
 use crate::{test_cluster::across_nodes::StoryCluster, wire::DEADLINE};
 
-/// A client's session. The test sends and receives in place of the connection.
+/// A bound session for which the test plays the role of the connection.
 pub struct Client {
     harness: Arc<Router>,
-    /// The session.
+    /// The server-side session.
     pub session: Arc<Session>,
     /// Received stanzas that the test has not read yet.
     arrived: VecDeque<Delivery>,
     /// Stanzas that the test has read but not acknowledged.
     received: Vec<Delivery>,
-    /// Stanza id of the last stanza that was looked at.
+    /// Stanza ID of the most recently read stanza.
     stanza_id: Option<LogId>,
     close: Option<StreamError>,
-    /// Number of stanzas sent, if the stream has acknowledgements.
+    /// Number of stanzas sent, or `None` if acks are disabled.
     sent: Option<u32>,
-    /// Whether effects that happen in other tasks are waited for, too.
+    /// Whether each action also waits for background tasks.
     waits_for_tasks: bool,
     /// Set if the story runs across nodes.
     cluster: Option<Arc<StoryCluster>>,
@@ -50,15 +50,15 @@ impl Client {
         }
     }
 
-    /// Turns stream acknowledgements (XEP-0198) on.
+    /// Enables stream management acks (XEP-0198).
     #[must_use]
     pub fn with_acknowledgements(mut self) -> Self {
         self.sent = Some(0);
         self
     }
 
-    /// Waits for the tasks of services, too, whenever the client does something. Not for nodes of a cluster, whose
-    /// tasks may wait for each other: see [`ClusterHarness::settle`](crate::test_cluster::ClusterHarness::settle).
+    /// Makes each action also wait for the services' background tasks. In a cluster, tasks on different nodes may wait
+    /// for each other, so use [`ClusterHarness::settle`](crate::test_cluster::ClusterHarness::settle) instead.
     #[must_use]
     pub fn waiting_for_tasks(mut self) -> Self {
         self.waits_for_tasks = true;
@@ -73,14 +73,14 @@ impl Client {
         }
     }
 
-    /// Sends a stanza. When this returns, all of its effects have happened.
+    /// Sends a stanza and waits until it has been fully processed.
     pub async fn sends(&mut self, xml: &str) {
         self.sends_at_once(xml).await;
         self.session.stanzas_handled().await;
         self.wait_for_tasks().await;
     }
 
-    /// Sends a stanza. When this returns, the client can send the next one. This one may still wait for something.
+    /// Sends a stanza and returns as soon as the router can accept another, even if processing is still pending.
     pub async fn sends_at_once(&mut self, xml: &str) {
         let stanza = stanza(xml).from(self.session.jid.clone());
         if let Some(sent) = &mut self.sent {
@@ -89,34 +89,34 @@ impl Client {
         self.harness.accept(&self.session, stanza, self.sent).await;
     }
 
-    /// Asserts that the next stanza is this one. `*` matches any value of an attribute and any content of an element.
+    /// Asserts that the next stanza matches `xml`, in which `*` stands for any attribute value or element content.
     ///
     /// # Panics
-    /// If the next stanza is another one, or there is none.
+    /// If there is no unread stanza, or the next one does not match.
     #[track_caller]
     pub fn receives(&mut self, xml: &str) {
         match self.next_stanza() {
             Some(stanza) => assert!(
                 matches_element(&stanza.to_element(), &element(xml)),
-                "{} expected\n  {xml}\nand received\n  {}",
+                "{} expected\n  {xml}\nbut received\n  {}",
                 self.session.jid,
                 stanza.to_xml()
             ),
-            None => panic!("{} expected\n  {xml}\nand received nothing", self.session.jid),
+            None => panic!("{} expected\n  {xml}\nbut received nothing", self.session.jid),
         }
     }
 
-    /// Asserts that the next stanzas are these, in any order.
+    /// Asserts that the next stanzas match `xmls`, in any order.
     ///
     /// # Panics
-    /// If one of them is missing or another one arrives.
+    /// If an expected stanza is missing or an unexpected one arrives.
     #[track_caller]
     pub fn receives_in_any_order(&mut self, xmls: &[&str]) {
         let mut expected: Vec<&str> = xmls.to_vec();
         for _ in xmls {
             let Some(stanza) = self.next_stanza() else {
                 panic!(
-                    "{} received nothing more, and expected\n  {expected:#?}",
+                    "{} received nothing more but expected\n  {expected:#?}",
                     self.session.jid
                 );
             };
@@ -126,7 +126,7 @@ impl Client {
             match found {
                 Some(at) => expected.remove(at),
                 None => panic!(
-                    "{} received\n  {}\nand expected\n  {expected:#?}",
+                    "{} received\n  {}\nbut expected\n  {expected:#?}",
                     self.session.jid,
                     stanza.to_xml()
                 ),
@@ -134,10 +134,10 @@ impl Client {
         }
     }
 
-    /// Asserts that there is no further stanza.
+    /// Asserts that all stanzas have been read.
     ///
     /// # Panics
-    /// If there is one, or if the story runs across nodes and one could still be in flight.
+    /// If a stanza is unread, or could still be in flight between nodes.
     #[track_caller]
     pub fn receives_nothing(&mut self) {
         let is_quiet = self.cluster.as_deref().is_none_or(StoryCluster::is_quiet);
@@ -145,17 +145,17 @@ impl Client {
 
         if let Some(stanza) = self.next_stanza() {
             panic!(
-                "{} expected nothing and received\n  {}",
+                "{} expected nothing but received\n  {}",
                 self.session.jid,
                 stanza.to_xml()
             );
         }
     }
 
-    /// Sends a request and asserts that the next stanza is this response.
+    /// Sends a request and asserts that the next stanza matches `response`.
     ///
     /// # Panics
-    /// If the response is another one, or there is none.
+    /// If the response is missing or does not match.
     pub async fn asks(&mut self, request: &str, response: &str) {
         self.sends(request).await;
         self.receives(response);
@@ -166,19 +166,21 @@ impl Client {
         while self.next_stanza().is_some() {}
     }
 
-    /// The next received stanza, without the stanza id of the client's own account: see [`Client::stanza_id`].
+    /// Returns the next unread stanza, stripped of the stanza ID assigned by the client's account. That ID is available
+    /// from [`Client::stanza_id`].
     ///
     /// # Panics
-    /// If a stored message has another id than its row in the message log, or any other stanza has one. One that archives
-    /// do not keep may have none.
+    /// If a stored message's stanza ID does not match its message log row, or if any other stanza has a stanza ID.
+    /// Messages that are not archived may omit the ID.
     #[track_caller]
     pub fn next_stanza(&mut self) -> Option<Stanza> {
         self.poll_inbox();
         let delivery = self.arrived.pop_front()?;
         let mut stanza = delivery.stanza.as_ref().clone();
         let ids = take_ids(&mut stanza, &self.session.account.jid);
-        // The row of a sent message belongs to the archive, and not to the copies of it. The row of a message that waits
-        // for another client belongs to that client.
+
+        // Skip the check for carbons that have no row of their own: a sent message's row belongs to the archive, and
+        // the row of a message queued for another client belongs to that client.
         let is_waiting_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
         let copied = protocol::xep::carbons::copied(&stanza);
         let is_for_archives = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
@@ -187,28 +189,29 @@ impl Client {
             let expected: Vec<LogId> = row.into_iter().collect();
             assert_eq!(ids, expected, "{}", delivery.stanza.to_xml());
         }
+
         self.stanza_id = ids.first().copied();
         self.received.push(delivery);
         Some(stanza)
     }
 
-    /// Id that the account gave to the last received stanza (XEP-0359), or to the message of which it is a copy; `None`
-    /// if that was not stored.
+    /// Returns the stanza ID (XEP-0359) that the account assigned to the most recently read stanza or, for a carbon, to
+    /// the forwarded message. Returns `None` if the message was not stored.
     #[must_use]
     pub fn stanza_id(&self) -> Option<LogId> {
         self.stanza_id
     }
 
-    /// The stream error with which the server has closed the client's stream.
+    /// Returns the stream error if the server has closed the client's stream.
     pub fn close_error(&mut self) -> Option<StreamError> {
         self.poll_inbox();
         self.close.clone()
     }
 
-    /// Waits for a stanza that the test has not read yet. Only for stanzas that come from another server.
+    /// Waits until an unread stanza is available. Intended only for stanzas from a remote server.
     ///
     /// # Panics
-    /// If none comes in time.
+    /// If the wait times out.
     pub async fn waits(&mut self) {
         let arrival = poll_fn(|cx| {
             self.poll_inbox_with(cx);
@@ -217,7 +220,7 @@ impl Client {
                 false => Poll::Ready(()),
             }
         });
-        timeout(DEADLINE, arrival).await.expect("a stanza arrives in time");
+        timeout(DEADLINE, arrival).await.expect("timed out waiting for a stanza");
     }
 
     fn poll_inbox(&mut self) {
@@ -236,7 +239,7 @@ impl Client {
         }
     }
 
-    /// Number of the client's stanzas that the server may acknowledge.
+    /// Returns how many of the client's stanzas the server may acknowledge.
     #[must_use]
     pub fn handled(&self) -> u32 {
         self.session.pending_acks.count(self.sent.unwrap_or_default())
@@ -263,7 +266,7 @@ impl Client {
         self.wait_for_tasks().await;
     }
 
-    /// Loses the connection. The server does not know what the client has received.
+    /// Simulates a lost connection, which leaves the server to treat all unacknowledged stanzas as undelivered.
     pub async fn drop_connection(mut self) {
         self.poll_inbox();
         let received = std::mem::take(&mut self.received).into_iter();
@@ -273,18 +276,18 @@ impl Client {
     }
 }
 
-/// Row of an offline message that the client has asked for (XEP-0013 §2.4).
+/// Returns the log ID of an offline message that the client explicitly retrieved (XEP-0013 §2.4).
 fn requested_row(stanza: &Stanza) -> Option<LogId> {
     let mark = stanza.find("offline", ns::OFFLINE)?.to_element();
     mark.find("item", ns::OFFLINE)?.get("node")?.parse().ok()
 }
 
-/// Removes the stanza ids of an account from a stanza, and from the message of which it is a copy.
+/// Removes and returns the stanza IDs assigned by `account`, including those inside a carbon.
 fn take_ids(stanza: &mut Stanza, account: &Jid) -> Vec<LogId> {
     let mut ids = Vec::new();
     stanza.children.retain(|child| match StanzaId::parse(child) {
         Some(id) if id.by == *account => {
-            ids.push(id.id.parse().expect("it is the id of a row"));
+            ids.push(id.id.parse().expect("stanza ID should be a log ID"));
             false
         }
         _ => true,
@@ -302,7 +305,7 @@ fn take_nested_ids(element: &mut Element, account: &Jid, ids: &mut Vec<LogId>) {
         let Node::Element(inner) = node else { return true };
         if inner.is("stanza-id", ns::STANZA_IDS) && inner.get("by") == Some(account.as_str()) {
             let id = inner.get("id").and_then(|id| id.parse().ok());
-            ids.push(id.expect("it is the id of a row"));
+            ids.push(id.expect("stanza ID should be a log ID"));
             return false;
         }
         take_nested_ids(inner, account, ids);

@@ -1,5 +1,7 @@
-//! A router with all features and its own database, but without sockets. Clients are bound sessions whose inbox the
-//! test reads. No sleeps are needed: when `sends` returns, all effects of the stanza have happened.
+//! A socketless test harness: a router with all features and its own database.
+//!
+//! Clients are bound sessions whose inboxes the test reads directly. Tests never need to sleep, because a stanza has
+//! been fully processed by the time `sends` returns.
 
 mod client;
 mod patterns;
@@ -28,9 +30,9 @@ pub const DOMAINS: [&str; 2] = ["localhost", "example.net"];
 pub struct Harness {
     /// The router under test.
     pub router: Arc<Router>,
-    /// Settings of the features; may be changed at any time.
+    /// Live feature settings, which tests may change at any time.
     pub settings: LiveSettings,
-    /// Passwords of the accounts.
+    /// Creates and verifies account credentials.
     pub authenticator: Authenticator,
     /// Set if the story runs across nodes.
     pub(crate) cluster: Option<Arc<StoryCluster>>,
@@ -38,22 +40,22 @@ pub struct Harness {
 }
 
 impl Harness {
-    /// Opens a router with default settings.
+    /// Starts a router with default settings.
     pub async fn open() -> Self {
         Self::with(Settings::default()).await
     }
 
-    /// Opens a router with other settings of the features.
+    /// Starts a router with custom feature settings.
     pub async fn with(settings: Settings) -> Self {
         Self::bounded(settings, router::Settings::default()).await
     }
 
-    /// Opens a router with other settings of the features and of the router.
+    /// Starts a router with custom feature and router settings.
     pub async fn bounded(settings: Settings, bounds: router::Settings) -> Self {
         Self::in_new_folder(settings, bounds, None).await
     }
 
-    /// Opens a router with one more feature, which is not in the crate `im`.
+    /// Starts a router with an extra feature from outside the `im` crate.
     pub async fn adding(feature: Arc<dyn Feature>) -> Self {
         Self::in_new_folder(Settings::default(), router::Settings::default(), Some(feature)).await
     }
@@ -64,16 +66,17 @@ impl Harness {
             return Box::pin(StoryCluster::open(settings, bounds, more)).await;
         }
 
-        let dir = tempfile::tempdir().expect("there is a place for temporary files");
+        let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         let file = dir.path().join("hearth.db");
         crate::databases::copy_sqlite_template(&file)
             .await
-            .expect("the template is copied");
+            .expect("failed to copy the database template");
         let url = format!("sqlite:{}", file.display());
         Self::over(Options::new(url), settings, bounds, Some(dir), more).await
     }
 
-    /// Opens a router with one more feature on a shared database. `node` makes its message ids unique.
+    /// Starts a router with an extra feature on a shared database. `node` keeps its message IDs distinct from those of
+    /// its peers.
     pub async fn at(url: &str, node: u16, feature: Arc<dyn Feature>) -> Self {
         let options = Options {
             node,
@@ -92,8 +95,8 @@ impl Harness {
     ) -> Self {
         crate::descriptors::raise_limit();
         let platform = Platform::system();
-        let storage = platform.open_storage(&options).await.expect("the database opens");
-        let hosts = storage.hosts().seed(&DOMAINS).await.expect("the database takes hosts");
+        let storage = platform.open_storage(&options).await.expect("failed to open the database");
+        let hosts = storage.hosts().seed(&DOMAINS).await.expect("failed to seed hosts");
         let cheap = auth::Settings {
             iterations: *auth::Settings::ITERATIONS.start(),
             ..auth::Settings::default()
@@ -101,7 +104,7 @@ impl Harness {
         let authenticator = platform
             .authenticator(&storage, cheap, None)
             .await
-            .expect("the database takes secrets");
+            .expect("failed to create the authenticator");
 
         let parts = Parts {
             router: bounds,
@@ -110,7 +113,7 @@ impl Harness {
             ..Parts::default()
         };
         let server = Server::assemble(storage, hosts, authenticator, parts).await;
-        let server = server.expect("the server is assembled");
+        let server = server.expect("failed to assemble the server");
         Self {
             router: server.router,
             settings: server.feature_settings,
@@ -120,7 +123,7 @@ impl Harness {
         }
     }
 
-    /// A harness for the same router that places its clients on the nodes of `cluster`.
+    /// Returns a harness that shares this router but spreads its clients across the nodes of `cluster`.
     pub(crate) fn in_cluster(&self, cluster: Arc<StoryCluster>) -> Self {
         Self {
             router: self.router.clone(),
@@ -131,7 +134,7 @@ impl Harness {
         }
     }
 
-    /// Waits for the background work of all nodes.
+    /// Waits for background work to finish on all nodes.
     pub async fn settled(&self) {
         match &self.cluster {
             Some(cluster) => cluster.settle().await,
@@ -139,7 +142,7 @@ impl Harness {
         }
     }
 
-    /// Tells the features of all nodes that [`Self::settings`] have changed.
+    /// Notifies the features on all nodes that [`Self::settings`] has changed.
     pub async fn announce_settings(&self) {
         for router in self.routers() {
             router.announce_settings().await;
@@ -160,32 +163,33 @@ impl Harness {
         }
     }
 
-    /// Returns the account of a bare JID. Creates it if necessary.
+    /// Returns the account for a bare JID, creating it if necessary.
     pub async fn account(&self, bare: &str) -> Arc<Account> {
         let jid = jid(bare);
-        if let Some(account) = self.router.accounts().find(&jid).await.expect("the database answers") {
+        if let Some(account) = self.router.accounts().find(&jid).await.expect("database query failed") {
             return account;
         }
-        let host = self.router.hosts().id(jid.domain()).expect("the domain is one of ours");
+        let host = self.router.hosts().id(jid.domain()).expect("unknown host");
         let id = self
             .router
             .storage()
             .accounts()
             .create(
                 host,
-                jid.local().expect("an account has a name"),
+                jid.local().expect("account JID should have a localpart"),
                 &Credentials::default(),
             )
             .await
-            .expect("the database answers")
-            .expect("there is no such account yet");
+            .expect("database query failed")
+            .expect("account already exists");
         self.router.accounts().get_or_insert(id, &jid)
     }
 
-    /// Returns the account of a bare JID. If it is missing, its user registers it, and it is young for ever.
+    /// Returns the account for a bare JID. A missing account is created as if by open registration, with a new-account
+    /// period that never expires.
     pub async fn young_account(&self, bare: &str) -> Arc<Account> {
         let (jid, no_keys) = (jid(bare), Credentials::default());
-        let host = self.router.hosts().id(jid.domain()).expect("the domain is one of ours");
+        let host = self.router.hosts().id(jid.domain()).expect("unknown host");
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
             invited_by: None,
@@ -196,14 +200,14 @@ impl Harness {
         let new = storage::NewAccount {
             source: storage::OriginKind::OpenRegistration,
             registration: Some(&registration),
-            ..storage::NewAccount::open(host, jid.local().expect("an account has a name"), &no_keys)
+            ..storage::NewAccount::open(host, jid.local().expect("account JID should have a localpart"), &no_keys)
         };
         let added = self.router.storage().accounts().add(&new).await;
-        added.expect("the database answers");
+        added.expect("database query failed");
         self.account(bare).await
     }
 
-    /// Binds a client to this full JID. It has not sent anything yet. Creates the account if necessary.
+    /// Binds a client to a full JID without sending any stanzas. Creates the account if necessary.
     pub async fn client(&self, full: &str) -> Client {
         let account = self.account(jid(full).bare_str()).await;
         self.connect(account, full).await
@@ -244,7 +248,7 @@ impl Harness {
 
     async fn bind(&self, account: &Arc<Account>, full: &str) -> Arc<Session> {
         let row = self.router.storage().accounts().get(account.id).await;
-        let row = row.expect("the database answers");
+        let row = row.expect("database query failed");
         let client_info = ClientInfo {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 5222)),
             is_encrypted: true,
@@ -262,18 +266,18 @@ impl Harness {
         self.router
             .bind(account, jid(full), client_info, ConflictPolicy::Refuse)
             .await
-            .expect("the resource is free")
+            .expect("failed to bind the resource")
     }
 
-    /// The client of a session that is on this router already.
+    /// Returns a client for a session that already exists on this router.
     #[must_use]
     pub fn client_of(&self, session: Arc<Session>) -> Client {
         Client::new(self.router.clone(), session, self.cluster.clone())
     }
 
-    /// Subscribes two accounts to each other.
+    /// Sets up a mutual presence subscription between two accounts.
     pub async fn make_contacts(&self, one: &str, other: &str) {
-        // This is only setup, so it starts no nodes.
+        // Bind directly, so that these temporary sessions do not start extra nodes.
         let mut clients = Vec::new();
         for bare in [one, other] {
             let account = self.account(bare).await;
@@ -296,7 +300,7 @@ impl Harness {
         }
     }
 
-    /// Routes a stanza that no local client sent, such as one from another server.
+    /// Routes a stanza that did not come from a local client, such as one from a remote server.
     pub async fn arrives(&self, xml: &str) {
         self.router.route(stanza(xml)).await;
         self.settle_cluster().await;
@@ -306,7 +310,7 @@ impl Harness {
 /// Parses a JID.
 #[must_use]
 pub fn jid(text: &str) -> Jid {
-    text.parse().expect("a test uses valid JIDs")
+    text.parse().expect("invalid JID in test")
 }
 
 fn stanza(xml: &str) -> Stanza {

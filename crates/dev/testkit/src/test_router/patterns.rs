@@ -1,4 +1,4 @@
-//! Comparison of elements with those that a test expects.
+//! Matches XML elements against patterns with wildcards.
 
 use protocol::{Element, element::Node, ns, stream::tree};
 
@@ -6,7 +6,7 @@ pub(crate) fn element(xml: &str) -> Element {
     tree::parse(xml.as_bytes(), ns::CLIENT).unwrap_or_else(|error| panic!("{xml}: {error:?}"))
 }
 
-/// Compares an element with the expected one, in which `*` matches anything.
+/// Returns whether `actual` matches `expected`, in which `*` stands for any attribute value or element content.
 pub(crate) fn matches_element(actual: &Element, expected: &Element) -> bool {
     let has = |name: &str, value: &str| actual.get(name).is_some_and(|actual| value == "*" || actual == value);
     let is_any = matches!(expected.nodes.as_slice(), [Node::Text(text)] if text == "*");

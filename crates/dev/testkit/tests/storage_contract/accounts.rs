@@ -1,4 +1,4 @@
-//! Hosts and accounts.
+//! Virtual hosts and accounts: creation, credentials, locks, listing and deletion.
 
 use storage::{
     Account, AccountFilter, AccountOrder, Credentials, GroupConfig, HostId, KeyShape, KeyShapeCount, Lock, LogUsage,
@@ -64,7 +64,7 @@ async fn an_account_is_found_at_its_host_and_only_there(g: Fixture) {
 
 async fn similar_names_are_different_accounts(g: Fixture) {
     let mut ids = Vec::new();
-    // Callers prepare names by RFC 7622. The database compares bytes.
+    // Callers normalize names per RFC 7622, so the database only compares bytes.
     for name in ["anna", "Anna", "ánna", "anna ", "a\u{301}nna", "ａnna", "anna\u{1f339}"] {
         ids.push(g.account(name).await);
     }
@@ -182,7 +182,8 @@ async fn a_credential_upgrade_never_undoes_a_password_change(g: Fixture) {
             .unwrap()
     );
     assert_eq!(accounts.credentials(id).await.unwrap(), Some(credentials(3)));
-    // One of two concurrent upgrades succeeds.
+
+    // Exactly one of two concurrent upgrades succeeds.
     let (one, other) = (credentials(5), credentials(6));
     let before = credentials(3);
     let both = tokio::join!(
@@ -209,6 +210,7 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
         .unwrap();
     assert_eq!(own, Some(1));
     assert!(!is_valid(0).await && is_valid(1).await);
+
     assert!(accounts.change_credentials(id, &credentials(2)).await.unwrap());
     for version in [0, 1] {
         let late = accounts
@@ -218,7 +220,8 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
         assert_eq!(late, None, "{version}");
     }
     assert_eq!(accounts.credentials(id).await.unwrap(), Some(credentials(2)));
-    // Stronger keys for the same password end no login.
+
+    // Upgrading the keys for the same password does not invalidate existing logins.
     let upgraded = accounts.upgrade_credentials(id, &credentials(2), &credentials(4)).await;
     assert!(upgraded.unwrap() && is_valid(2).await);
 }
@@ -301,7 +304,7 @@ async fn accounts_are_listed_page_by_page(g: Fixture) {
     for name in ["romeo", "Rosaline", "rosaline", "benvolio", "ro", "örs", "zoë"] {
         g.account(name).await;
     }
-    // Sorted by length and bytes.
+    // Names sort bytewise, with a prefix before any longer name.
     assert_eq!(
         pages(&g, "", 3).await,
         ["Rosaline", "benvolio", "ro", "romeo", "rosaline", "zoë", "örs"]
@@ -333,12 +336,12 @@ async fn accounts_are_found_by_any_part_of_their_address(g: Fixture) {
         (g.host, "et", vec!["peter", "petra"]),
         (other, "et", vec!["petra"]),
         (g.host, "oë", vec!["zoë"]),
-        // The domain counts only in an address: otherwise its letters would find everybody.
+        // The domain is searched only if the query contains `@`. Otherwise, any part of it would match every account.
         (other, "montague", vec![]),
         (other, "a@monta", vec!["petra"]),
         (other, "@montague", vec!["petra", "romeo"]),
         (g.host, "@montague", vec![]),
-        // There are no wildcards.
+        // SQL wildcards match literally.
         (g.host, "_", vec!["a_b"]),
         (g.host, "%", vec!["a%b"]),
     ] {
@@ -375,7 +378,7 @@ async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: 
 
     let [without, with] = search(&g, g.host, "capulet", false).await.try_into().unwrap();
     let id = with.id;
-    // More than one query reads.
+    // Use more accounts than fit in a single query.
     let mut many = vec![without; 60];
     many.push(with);
     let names = vcards.names_of(&many).await.unwrap();
@@ -538,7 +541,7 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
     assert_eq!(
         accounts.recent_count(g.host).await.unwrap(),
         5,
-        "a small number is never old"
+        "small counts should never be stale"
     );
 }
 
@@ -614,7 +617,7 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
         Some(Credentials::default())
     );
     assert_eq!(s.accounts().get(new).await.unwrap().unwrap().lock, None);
-    // A client with the old roster's version must not be told that nothing has changed.
+    // A client that cached the old account's roster version must get the full roster.
     assert_eq!(
         s.roster().since(new, old_version).await.unwrap(),
         storage::RosterSince::Whole
@@ -691,7 +694,7 @@ async fn deleted_name_is_not_reused_before_other_nodes_have_polled() {
     tokio::select! {
         biased;
         () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}
-        _ = &mut creation => panic!("the name was reused within one poll of the journal"),
+        _ = &mut creation => panic!("name was reused within one journal polling interval"),
     }
     assert_ne!(creation.await, old);
 }

@@ -1,4 +1,4 @@
-//! Certificates shared by all servers, and ACME orders.
+//! Cluster-wide certificate storage and ACME orders.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ async fn a_certificate_replaces_the_previous_one_and_all_servers_are_notified(g:
     kept.put(host, "two", b"other", CertificateOrigin::Acme).await.unwrap();
     let all = kept.list().await.unwrap();
     let [it] = all.as_slice() else {
-        panic!("exactly one is stored")
+        panic!("expected exactly one stored certificate")
     };
     assert_eq!((it.domain.as_str(), it.chain.as_str()), ("kept.test", "two"));
     assert_eq!(
@@ -45,7 +45,7 @@ async fn one_of_two_concurrent_claims_gets_an_order(g: Fixture) {
     let host = g.storage.hosts().add("race.test").await.unwrap();
     let (one, other) = tokio::join!(acme.claim(host, "one", MINUTE), acme.claim(host, "other", MINUTE));
     let (one, other) = (one.unwrap(), other.unwrap());
-    assert!(one != other, "one of two concurrent claims succeeds");
+    assert!(one != other, "exactly one concurrent claim should succeed");
     let order = acme.orders().await.unwrap().pop().unwrap();
     assert!(order.is_claimed && order.failures == 0);
     let (mine, theirs) = if one { ("one", "other") } else { ("other", "one") };

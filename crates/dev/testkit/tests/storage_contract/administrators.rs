@@ -41,7 +41,7 @@ async fn the_last_owner_cannot_be_removed(g: Fixture) {
         (list[0].localpart.as_str(), list[0].role, list[0].granted_by.as_str()),
         ("b", Role::Owner, "y")
     );
-    // Deleting an account ends its role.
+    // Deleting an account revokes its role.
     assert!(g.storage.accounts().delete(b).await.unwrap());
     assert!(!it.is_any().await.unwrap());
 }
@@ -85,21 +85,24 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
     it.grant(b, Role::ReadOnly, "x").await.unwrap();
     assert!(
         sessions.find(&[2; 32], LIMITS).await.unwrap().is_none(),
-        "a new role does not restore old logins"
+        "granting a new role should not revive old sessions"
     );
-    // A changed password ends all logins.
+
+    // A password change invalidates all sessions.
     g.storage
         .accounts()
         .change_credentials(a, &Credentials::default())
         .await
         .unwrap();
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
+
     sessions
         .add(&[4; 32], login(&g.storage, a).await, "::1", LIMITS)
         .await
         .unwrap();
     sessions.remove(&[4; 32]).await.unwrap();
     assert!(sessions.find(&[4; 32], LIMITS).await.unwrap().is_none());
+
     sessions
         .add(&[5; 32], login(&g.storage, a).await, "::1", LIMITS)
         .await
@@ -109,7 +112,7 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
     g.time.advance(1);
     assert!(
         sessions.find(&[5; 32], LIMITS).await.unwrap().is_none(),
-        "idle for too long"
+        "idle session should have expired"
     );
 }
 
@@ -131,7 +134,7 @@ async fn the_number_of_logins_per_account_is_limited(g: Fixture) {
     assert_eq!(open, 16);
     assert!(
         sessions.find(&[19; 32], LIMITS).await.unwrap().is_some(),
-        "the latest login stays"
+        "newest session should be kept"
     );
 }
 
@@ -184,7 +187,7 @@ async fn audit_filters_match_literally(g: Fixture) {
     assert_eq!(
         all[0].details.after.as_ref().map(String::len),
         Some(4096),
-        "long texts are truncated"
+        "long values should be truncated"
     );
     assert!(all[0].id > all[1].id && all[1].id > all[2].id);
     let filter = AuditFilter {

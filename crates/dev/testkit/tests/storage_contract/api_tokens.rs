@@ -1,4 +1,4 @@
-//! API tokens.
+//! API tokens: lookup, revocation, permissions and usage tracking.
 
 use std::time::Duration;
 
@@ -72,10 +72,10 @@ async fn the_rights_of_a_token_follow_its_account(g: Fixture) {
     g.storage.accounts().set_lock(a, Some(&lock)).await.unwrap();
     assert!(it.find(&[1; 32]).await.unwrap().unwrap().is_locked);
     assert_eq!(administrators.revoke(a).await.unwrap(), RoleChange::Done);
-    assert_eq!(role().await, None, "the token ends with the role");
+    assert_eq!(role().await, None, "revoking the role should delete the token");
     it.add(&[1; 32], &token("t", a, Role::Owner)).await.unwrap();
     g.storage.accounts().delete(a).await.unwrap();
-    assert_eq!(role().await, None, "the token ends with the account");
+    assert_eq!(role().await, None, "deleting the account should delete the token");
 }
 
 async fn a_use_is_recorded_once_a_minute(g: Fixture) {

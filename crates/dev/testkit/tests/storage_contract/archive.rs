@@ -1,4 +1,4 @@
-//! Archives: pages, searches, retention and the choices of users.
+//! Message archives (MAM): pagination, full-text search, retention and user preferences.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -39,7 +39,7 @@ on_every_database!(
 
 const DAY: i64 = 86_400 * SECOND;
 
-/// An archived message that its owner has received from this address.
+/// Builds a delivered, archived message from the JID `from`.
 fn old(g: &Fixture, account: AccountId, from: &str, text: &str) -> StoredMessage {
     let (peer, resource) = from.split_once('/').unwrap_or((from, ""));
     delivered(archived(StoredMessage {
@@ -49,7 +49,7 @@ fn old(g: &Fixture, account: AccountId, from: &str, text: &str) -> StoredMessage
     }))
 }
 
-/// IDs of the messages that match, oldest first.
+/// Returns the IDs in one page of matching messages, oldest first.
 async fn page(g: &Fixture, owner: impl Into<LogOwner>, filter: &ArchiveFilter, end: PageEnd, limit: u32) -> Vec<LogId> {
     let log = g.storage.log();
     let rows = log.archived(owner.into(), filter, end, limit).await.unwrap();
@@ -159,7 +159,7 @@ async fn an_archive_has_only_messages_of_its_owner(g: Fixture) {
     assert_eq!(all(&g, room).await, [known[2]]);
 }
 
-/// Checks the query plans of the statements that `Log::archived` uses.
+/// Checks the query plans for the statements behind `Log::archived`.
 async fn a_page_is_found_without_reading_the_archive(g: Fixture) {
     let mut accounts = Vec::new();
     for number in 0..20 {
@@ -243,7 +243,7 @@ fn text_of(stanza: &[u8]) -> Option<String> {
     Some(body.split_once("</body>")?.0.to_owned())
 }
 
-/// Indexes of the messages that have these words.
+/// Searches the archive for `text` and returns the positions of the matches in `rows`.
 async fn found(g: &Fixture, owner: AccountId, rows: &[StoredMessage], text: &str) -> Vec<usize> {
     let log = g.storage.log();
     let found = log
@@ -325,13 +325,13 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
         .map(|number| old(&g, juliet, "romeo@localhost", &format!("number{number}")))
         .collect();
     append(&g, &rows).await;
-    assert!(!log.index_words(text_of, 60).await.unwrap(), "there are more");
+    assert!(!log.index_words(text_of, 60).await.unwrap(), "some messages should remain unindexed");
     assert_eq!(found(&g, juliet, &rows, "number0").await, [0]);
     assert!(found(&g, juliet, &rows, "number119").await.is_empty());
     assert!(log.index_words(text_of, 1_000).await.unwrap());
     assert_eq!(found(&g, juliet, &rows, "number119").await, [119]);
 
-    // Another server has written this one a little later than others with greater IDs.
+    // Another node commits a message shortly after others with higher IDs.
     let late = StoredMessage {
         id: LogId::from_raw(rows[50].id.raw() + 1),
         ..old(&g, juliet, "romeo@localhost", "late")
@@ -341,7 +341,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     assert!(log.index_words(text_of, 1_000).await.unwrap());
     assert_eq!(found(&g, juliet, &rows, "late").await, [120]);
 
-    // An import adds messages of any age.
+    // Imported messages can be arbitrarily old.
     let imported = StoredMessage {
         id: LogId::first_at(storage::time(START - DAY)),
         ..old(&g, juliet, "romeo@localhost", "imported")
@@ -352,7 +352,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     rows.push(imported);
     assert_eq!(found(&g, juliet, &rows, "imported").await, [121]);
 
-    // The clock of a server was a year ahead for a moment.
+    // One node's clock was briefly a year ahead.
     let present = old(&g, juliet, "romeo@localhost", "present");
     let ahead = StoredMessage {
         id: LogId::first_at(storage::time(START + 365 * DAY)),
@@ -366,7 +366,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     assert_eq!(found(&g, juliet, &rows, "present").await, [123]);
 }
 
-/// Number of messages whose words are in the index.
+/// Returns the number of messages in the search index.
 async fn indexed(g: &Fixture) -> i64 {
     const COUNT: &str = "SELECT COUNT(*) FROM message_words";
     let url = g.database.url();
@@ -414,7 +414,8 @@ async fn deleted_messages_are_not_found(g: Fixture) {
     assert_eq!(indexed(&g).await, 1);
 }
 
-/// Checks the query plan of the statement that MySQL has for this. The others need no special one.
+/// Checks the query plan of the MySQL-specific statement that deletes search index entries. The other databases need no
+/// special handling.
 async fn words_are_deleted_without_reading_those_of_others(g: Fixture) {
     if g.kind != Kind::Mysql {
         return;
@@ -446,7 +447,7 @@ async fn a_retracted_message_is_replaced(g: Fixture) {
     let (id, tombstone) = (rows[0].id, b"<message><retracted/></message>");
     assert!(
         !log.replace_archived(nurse.into(), id, tombstone).await.unwrap(),
-        "it is not hers"
+        "the message belongs to another account"
     );
     assert_eq!(found(&g, juliet, &rows, "secret").await, [0, 1]);
     assert!(log.replace_archived(juliet.into(), id, tombstone).await.unwrap());
@@ -458,7 +459,7 @@ async fn a_retracted_message_is_replaced(g: Fixture) {
     assert_eq!(log.get(juliet.into(), id).await.unwrap(), Some(replaced));
 }
 
-/// Both change the message and the index of words. They must not block each other.
+/// Both operations modify the message and the search index, and must not deadlock.
 async fn a_message_is_retracted_while_the_archive_is_deleted(g: Fixture) {
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
     for _ in 0..30 {
@@ -495,7 +496,7 @@ async fn old_messages_leave_the_archive(g: Fixture) {
     assert_eq!(log.apply_archive_limits(limits(1)).await.unwrap(), 1);
     assert_eq!(all(&g, juliet).await, [late.id]);
     let waiting = ids(&g.undelivered(juliet).await);
-    assert_eq!(waiting, [early[1].id, early[2].id], "they still wait");
+    assert_eq!(waiting, [early[1].id, early[2].id], "undelivered messages should stay queued");
     log.acknowledge(juliet, waiting);
     assert_eq!(log.get(juliet.into(), early[1].id).await.unwrap(), None);
 }
@@ -524,7 +525,7 @@ async fn the_old_messages_of_many_accounts_are_deleted_together(g: Fixture) {
     let late: Vec<_> = one_each().collect();
     append(&g, &late).await;
 
-    // Now every statement is counted.
+    // A zero threshold makes the slow query log count every statement.
     g.storage.diagnostics().set_slow_millis(0);
     let limits = ArchiveLimits {
         max_days: 1,
@@ -577,6 +578,7 @@ async fn limits_of_an_account_count_before_those_of_its_host(g: Fixture) {
     }
     assert_eq!(archives.account_limits(juliet).await.unwrap(), of_juliet);
     assert_eq!(archives.host_limits(g.host).await.unwrap(), of_host);
+
     let rows: Vec<_> = (0..8)
         .map(|number| {
             old(
@@ -595,7 +597,7 @@ async fn limits_of_an_account_count_before_those_of_its_host(g: Fixture) {
     assert_eq!(g.storage.log().apply_archive_limits(defaults).await.unwrap(), 5);
     assert_eq!(all(&g, juliet).await, [rows[6].id]);
     assert_eq!(all(&g, nurse).await, [rows[5].id, rows[7].id]);
-    // The nurse has the general limit in days, Juliet has none.
+    // The default age limit applies to the nurse, but Juliet's override disables it.
     g.time.advance(2 * DAY);
     assert_eq!(g.storage.log().apply_archive_limits(defaults).await.unwrap(), 2);
     assert_eq!(all(&g, juliet).await, [rows[6].id]);
@@ -641,7 +643,8 @@ async fn preferences_are_replaced_as_a_whole(g: Fixture) {
     assert_eq!(stored(nurse).await, None);
 }
 
-/// Messages of one sender that count for 1,000 bytes each. `origin`: the sender is a stranger.
+/// Builds `count` messages from one sender, each counting as 1,000 bytes toward the quota. Passing an `origin` marks
+/// the sender as a stranger.
 fn many(g: &Fixture, account: AccountId, from: &str, origin: Option<&str>, count: usize) -> Vec<StoredMessage> {
     let row = |_| StoredMessage {
         stanza: vec![b'x'; 488].into(),
@@ -668,7 +671,7 @@ async fn strangers_with_the_most_bytes_lose_their_oldest_messages(g: Fixture) {
         let expected = [&colleague[..], &friend, &spam[300 - kept..], &junk[30 - kept..]].concat();
         assert_eq!(all(&g, juliet).await, ids(&expected));
     }
-    assert_eq!(ids(&g.undelivered(juliet).await), [spam[0].id], "it still waits");
+    assert_eq!(ids(&g.undelivered(juliet).await), [spam[0].id], "undelivered message should stay queued");
     assert_eq!(log.get(juliet.into(), spam[1].id).await.unwrap(), None);
     assert_eq!(all(&g, nurse).await, ids(&hers));
 }
@@ -688,7 +691,7 @@ async fn strangers_push_no_other_messages_out(g: Fixture) {
     assert_eq!(all(&g, juliet).await, ids(&[&history[50..], &spam].concat()));
     log.delete_archived(juliet.into(), None).await.unwrap();
     let trimmed = log.trim_strangers(juliet.into(), (0, 0), &|_| false).await.unwrap();
-    assert!(trimmed.is_empty(), "deleted messages count no longer");
+    assert!(trimmed.is_empty(), "deleted messages should no longer count");
 }
 
 async fn a_name_is_found_with_one_reading_of_each_message(g: Fixture) {
@@ -705,7 +708,7 @@ async fn a_name_is_found_with_one_reading_of_each_message(g: Fixture) {
         read.fetch_add(1, Ordering::Relaxed);
         String::from_utf8_lossy(&row.stanza).into_owned()
     };
-    // Returns the message, and the number of messages that were read for it.
+    // Returns the matching message's ID and the number of messages that the lookup scanned.
     let find = async |name: &str| {
         let conversation = Conversation {
             owner: juliet.into(),

@@ -43,7 +43,7 @@ async fn outcome(g: &Fixture, id: i64) -> Option<String> {
     all.into_iter().find(|entry| entry.id == id).unwrap().outcome
 }
 
-/// A change of the database by an action, with its name. The changes run in order, and each has an effect.
+/// A named database mutation. When run in order, every change in the list has a visible effect.
 type Change<'a> = (
     &'static str,
     Pin<Box<dyn Future<Output = Result<(), StorageError>> + Send + 'a>>,
@@ -130,7 +130,7 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
     )
 }
 
-/// All data that the changes can affect.
+/// Dumps all data that the changes can affect, for comparison.
 async fn snapshot(g: &Fixture, juliet: storage::AccountId) -> String {
     let s = &g.storage;
     let groups = s.groups().list(g.host).await.unwrap();
@@ -181,13 +181,14 @@ async fn a_change_that_cannot_be_audited_is_rolled_back(g: Fixture) {
         let before = snapshot(&g, juliet).await;
         let (name, change) = changes(&g, juliet, group).swap_remove(index);
         let refused = audit.during(nowhere, change).await;
-        assert!(refused.is_err(), "{name} was done without a record");
-        assert_eq!(snapshot(&g, juliet).await, before, "{name} has left something behind");
-        // With an entry the change succeeds, and the entry is marked before the outcome is set.
+        assert!(refused.is_err(), "{name} succeeded without an audit entry");
+        assert_eq!(snapshot(&g, juliet).await, before, "{name} was not fully rolled back");
+
+        // With a valid entry, the change succeeds and marks the entry even before an outcome is recorded.
         let (name, change) = changes(&g, juliet, group).swap_remove(index);
         let id = audit.begin(&entry("test")).await.unwrap();
         audit.during(id, change).await.unwrap();
-        assert_ne!(snapshot(&g, juliet).await, before, "{name} does nothing");
+        assert_ne!(snapshot(&g, juliet).await, before, "{name} had no effect");
         assert_eq!(outcome(&g, id).await.as_deref(), Some(AuditLog::CHANGED), "{name}");
     }
 }
@@ -202,7 +203,7 @@ async fn an_entry_is_marked_as_changed_before_its_outcome_is_set(g: Fixture) {
     };
     assert_eq!(outcome(&g, id).await, None);
     let operation = Box::pin(async {
-        // Several changes of one action mark the entry once.
+        // An action that makes several changes marks its entry only once.
         for _ in 0..3 {
             g.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
             g.storage.accounts().set_lock(juliet, None).await.unwrap();
@@ -260,7 +261,7 @@ async fn nested_actions_have_separate_entries(g: Fixture) {
     assert_eq!(
         outcome(&g, outer).await,
         None,
-        "the outer action has changed nothing itself"
+        "the outer action made no changes of its own"
     );
 }
 
@@ -276,7 +277,7 @@ async fn old_entries_are_pruned_in_batches(g: Fixture) {
     assert_eq!(
         audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(),
         step,
-        "one batch"
+        "should delete exactly one batch"
     );
     assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 3);
     assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 0);
@@ -315,13 +316,14 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
         .await,
         write(address, address, of_others, of_others, "").await,
     ];
-    // More entries than one batch.
+    // Add more entries than fit in one batch.
     for _ in 0..520 {
         write("a@x", "b@x", "", address, "").await;
     }
+
     assert!(g.storage.accounts().delete(juliet).await.unwrap());
     let all = audit.list(&AuditFilter::default(), 1000).await.unwrap();
-    assert_eq!(all.len(), 523, "every entry stays");
+    assert_eq!(all.len(), 523, "no entry should be deleted");
     let row = |id: i64| {
         let found = all.iter().find(|entry| entry.id == id).unwrap();
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
@@ -341,7 +343,8 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
         row(rows[1]),
         ["a@x", "romeo@x", &format!("{gone} as \"J\" in A"), "", &refused]
     );
-    // Actor and target are kept: they are the purpose of the log. Addresses of other accounts are kept too.
+    // The actor and target are kept, since recording them is the point of the log. Other accounts' JIDs are also
+    // untouched.
     assert_eq!(row(rows[2]), [address, address, of_others, of_others, ""]);
     assert_eq!(
         all.iter()

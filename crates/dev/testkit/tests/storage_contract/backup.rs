@@ -1,4 +1,4 @@
-//! Copies of the whole database, also to another kind of database.
+//! Full database snapshots and restores, including across database engines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ on_every_database!(
     a_copy_with_other_tables_is_refused,
 );
 
-/// Stores data of many kinds: NULL, empty and long texts, bytes that are not UTF-8, and rows that refer to others.
+/// Populates the database with varied data: NULLs, empty and long strings, non-UTF-8 bytes and foreign keys.
 async fn fill(g: &Fixture) {
     let (storage, juliet) = (&g.storage, g.account("juliet").await);
     let nurse = storage.accounts().create(g.host, "nurse", &credentials(200)).await;
@@ -46,11 +46,13 @@ async fn fill(g: &Fixture) {
         .await
         .unwrap();
     storage.vcards().set(nurse, b"<vCard/>", 1000).await.unwrap();
+
     let messages = (0..120).map(|number| g.message(juliet, &format!("{number} é")));
     let waiting: Vec<_> = messages.map(|message| storage.log().append(message).unwrap()).collect();
     for message in waiting {
         message.await.unwrap();
     }
+
     let config = GroupConfig {
         display_name: "Staff".to_owned(),
         description: String::new(),
@@ -60,20 +62,23 @@ async fn fill(g: &Fixture) {
     assert!(storage.groups().create(g.host, "staff", &config).await.unwrap());
     let group = storage.groups().get(g.host, "staff").await.unwrap().unwrap().number;
     storage.groups().add_members(group, &[juliet, nurse]).await.unwrap();
+
     let owner = NodeOwner {
         jid: "juliet@capulet.example".to_owned(),
         id: NodeOwnerId::Account(juliet),
     };
     let mut change = storage.pubsub().change(&owner).await.unwrap();
     let poems = change.create("poems", &owner.jid, "", None).await.unwrap().unwrap();
-    // A row that refers to a later one.
+    // Make an earlier row reference a later one.
     let books = change.create("books", &owner.jid, "", None).await.unwrap().unwrap();
     change.configure(&poems, "", Some(&books)).await.unwrap();
     change.commit().await.unwrap();
+
     storage.administrators().grant(juliet, Role::Owner, "me").await.unwrap();
     storage.second_factors().begin(juliet, &[0xff, 0, 1]).await.unwrap();
     set_property(storage, "Good night").await;
     storage.secrets().get_or_create("a", || vec![0x80; 40]).await.unwrap();
+
     let file = NewFile {
         id: "cat".to_owned(),
         account: juliet,
@@ -102,7 +107,7 @@ async fn set_property(storage: &Storage, value: &str) {
     set.await.unwrap();
 }
 
-/// The rest of a copy: all rows, by table.
+/// Reads the remainder of a snapshot and returns its rows, grouped by table.
 async fn rows(mut copy: Snapshot) -> BTreeMap<&'static str, BTreeSet<String>> {
     let mut tables: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
     while let Some(part) = copy.next_part().await.unwrap() {
@@ -119,12 +124,13 @@ async fn copy(storage: &Storage) -> Snapshot {
     storage.backups().snapshot(true).await.unwrap()
 }
 
-/// Facts about a copy. The copy itself ends: until then, MySQL would not let a restore change the same tables.
+/// Returns a snapshot's metadata and drops the snapshot, which on MySQL would otherwise block a restore of the same
+/// tables.
 async fn info(storage: &Storage) -> SnapshotInfo {
     copy(storage).await.info().clone()
 }
 
-/// Restores a copy to the database at this URL.
+/// Restores a snapshot into the database at `url`.
 pub(crate) async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Result<(), RestoreError> {
     let mut restore = Restore::begin(&Options::new(url), copy.info(), replace).await?;
     while let Some(part) = copy.next_part().await? {
@@ -160,7 +166,7 @@ async fn restore_to_every_kind(g: Fixture) {
         let new = storage.accounts().create(host, "tybalt", &credentials(1)).await;
         assert!(
             new.unwrap().unwrap() > last,
-            "{kind} gave the number of a deleted account"
+            "{kind} reused a deleted account's ID"
         );
         storage.close().await.unwrap();
     }
@@ -182,7 +188,7 @@ async fn imported_messages_are_found_by_their_words_after_a_restore(g: Fixture) 
 
 async fn a_copy_has_the_data_of_one_moment(g: Fixture) {
     fill(&g).await;
-    // The copy waits for its reader before it comes to the properties, because the file is large.
+    // The large file makes the snapshot stall on backpressure before it reaches the properties table.
     let copy = copy(&g.storage).await;
     set_property(&g.storage, "Good morning").await;
     g.account("late").await;
@@ -248,7 +254,7 @@ async fn a_database_in_use_is_not_replaced(g: Fixture) {
     let info = info(&g.storage).await;
     let begun = Restore::begin(&Options::new(g.database.url()), &info, true).await;
     match &begun {
-        // SQLite's server locks the data directory.
+        // With SQLite, a running node is protected by its data directory lock instead.
         Ok(_) => assert_eq!(g.kind, Kind::Sqlite),
         Err(RestoreError::ServerRuns(name)) => assert!(name.starts_with("chat1") && g.kind != Kind::Sqlite),
         Err(error) => panic!("{error}"),
@@ -261,11 +267,11 @@ async fn a_database_in_use_is_not_replaced(g: Fixture) {
 
 async fn a_restore_does_not_wait_long_for_other_programs(g: Fixture) {
     fill(&g).await;
-    // The copy waits for its reader in the middle of a transaction, because the file is large.
+    // The large file makes the snapshot stall on backpressure with its transaction open.
     let copy = copy(&g.storage).await;
     let begun = Restore::begin(&Options::new(g.database.url()), copy.info(), true).await;
     match &begun {
-        // The other databases delete rows while others read them.
+        // SQLite and PostgreSQL can delete rows while another transaction is reading them.
         Ok(_) => assert_ne!(g.kind, Kind::Mysql),
         Err(RestoreError::InUse(who)) => assert!(g.kind == Kind::Mysql && who.contains(" at "), "{who}"),
         Err(error) => panic!("{error}"),

@@ -1,4 +1,4 @@
-//! The list of backups, and the statements for the restore of one account or room.
+//! Backup and restore history, and selective restore of a single account or room.
 
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
         created_at: storage::time(5),
         expires_at: Timestamp::MAX,
     };
-    // The second one replaces the first, which was interrupted.
+    // The second attempt replaces the interrupted first one.
     for _ in 0..2 {
         storage.backups().begin_file(a, &file, file.place).await.unwrap();
     }

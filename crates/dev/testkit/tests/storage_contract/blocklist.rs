@@ -1,4 +1,4 @@
-//! The block list of the server, shared lists, and the removal of what blocked senders have left.
+//! The server-wide blocklist, shared blocklists, and purging of pending data from blocked senders.
 
 use std::{collections::HashSet, sync::Mutex};
 
@@ -34,7 +34,7 @@ async fn an_entry_is_replaced_and_keeps_its_hits(g: Fixture) {
         .unwrap()
         .unwrap();
     let [entry] = &blocklist.list("bücher.example", 10).await.unwrap()[..] else {
-        panic!("one entry follows");
+        panic!("expected exactly one entry after the cursor");
     };
     assert_eq!(
         (entry.is_exempt, &*entry.reason, &*entry.added_by, entry.hits),
@@ -59,7 +59,7 @@ async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
     assert!(blocklist.change_shared(id, &[], &[a, b, a], 3).await.unwrap());
     let version = blocklist.version().await.unwrap();
     assert!(blocklist.change_shared(id, &[c], &[a], 3).await.unwrap());
-    assert_eq!(blocklist.version().await.unwrap(), version, "nothing has changed");
+    assert_eq!(blocklist.version().await.unwrap(), version, "a no-op should not bump the version");
     assert!(!blocklist.change_shared(id, &[a], &[d, c, a], 3).await.unwrap());
     assert_eq!(blocklist.shared_entries(id).await.unwrap(), HashSet::from([b, c, d]));
 
@@ -100,7 +100,8 @@ fn message(g: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
     log.append(row).unwrap();
 }
 
-/// Gives an account a waiting message, a received one, a held one and a contact request of a sender.
+/// Gives an account one each of the following from `peer`: an undelivered message, a delivered message, a held message
+/// and a subscription request.
 async fn leave_everything(g: &Fixture, account: AccountId, peer: &str, is_listed: bool) {
     message(g, account, &format!("{peer}/phone"), false);
     message(g, account, peer, true);
@@ -123,7 +124,8 @@ async fn leave_everything(g: &Fixture, account: AccountId, peer: &str, is_listed
     g.storage.roster().upsert(account, item, 10).await.unwrap();
 }
 
-/// Removes what the spammer has left for one account, or for all. Returns the numbers, and the changed accounts.
+/// Purges the spammer's pending data from one account, or from all if `None`. Returns the removal counts and the
+/// accounts whose rosters changed.
 async fn remove(g: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<String>) {
     let changed = Mutex::new(Vec::new());
     let mut removal = Removal {
@@ -180,7 +182,7 @@ async fn a_removal_takes_what_waits_of_blocked_senders_only(g: Fixture) {
         assert_eq!(waiting, [NURSE]);
         let filter = storage::ArchiveFilter::default();
         let archived = g.storage.log().count_archived(account.into(), &filter, 10).await;
-        assert_eq!(archived.unwrap(), 3, "the spammer's received message stays");
+        assert_eq!(archived.unwrap(), 3, "the spammer's delivered message should be kept");
         assert_eq!(g.storage.held().senders(account).await.unwrap().len(), 1);
         let item = g.storage.roster().get(account, SPAMMER).await.unwrap();
         assert_eq!(item.map(|item| item.pending_in), has_entry.then_some(None));
@@ -208,7 +210,7 @@ async fn a_removal_reaches_all_accounts_and_all_their_messages(g: Fixture) {
     for number in 0..110 {
         message(&g, g.account(&format!("user{number}")).await, SPAMMER, false);
     }
-    // An imported message of 1970 has a negative ID.
+    // An imported message dated 1970 has a negative ID.
     let imported = StoredMessage::received(first, storage::LogId::first_at(storage::time(1)), SPAMMER, "<message/>");
     g.storage.log().add_backdated(vec![imported]).await.unwrap();
     assert_eq!(remove(&g, None).await.0, [661, 0, 0, 0]);

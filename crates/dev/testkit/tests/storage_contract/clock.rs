@@ -1,4 +1,4 @@
-//! Wrong clocks delete nothing, and leave no lasting mark on timestamps.
+//! An incorrect clock must never cause data to be deleted or permanently skew timestamps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -14,10 +14,12 @@ use crate::fixture::SECOND;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 
-/// The real clocks, each with an offset.
+/// The system clocks with adjustable offsets, in microseconds.
 #[derive(Default)]
 struct Machine {
+    /// Shifts only the wall clock, simulating a clock error.
     wall: AtomicI64,
+    /// Shifts both the wall clock and the monotonic clock, simulating elapsed time.
     uptime: AtomicI64,
 }
 
@@ -33,7 +35,7 @@ impl Clock for Machine {
     }
 }
 
-/// How a server meets a changed clock.
+/// The point in a node's lifecycle at which the clock changes.
 #[derive(Debug, Clone, Copy)]
 enum Change {
     WhileRunning,
@@ -269,7 +271,7 @@ async fn skewed_node_uses_the_time_of_the_database() {
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn wrong_database_clock_is_outvoted_and_one_confirmation_reaches_all_nodes() {
-    // A test cannot set the database's clock ahead, so everything else is 400 days behind it.
+    // The test cannot advance the database's clock, so it sets everything else back by 400 days instead.
     const REWIND: &str = "UPDATE counters SET value = value - 34560000000000 WHERE name = 'clock_checkpoint'";
     for kind in [Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;
@@ -323,10 +325,10 @@ async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
     }
 }
 
-/// Catches a new method that deletes by age without going through the checked clock.
+/// Scans the storage crate's source for methods that delete by age without going through the checked clock.
 #[test]
 fn every_deletion_by_age_uses_a_cutoff() {
-    // These are trimmed by count, or hold transient state or an index.
+    // These tables are trimmed by row count, or hold only transient state or an index.
     const EXEMPT: [&str; 8] = [
         "acme_challenges",
         "backup_restores",

@@ -1,4 +1,4 @@
-//! The cluster's row in the database: lease, members and registered servers.
+//! Cluster state in the database: the lease, the member list and the node registry.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -47,12 +47,12 @@ fn takeover(me: u64, reason: TakeoverReason) -> Takeover {
     }
 }
 
-/// A member with this process id, on its own server.
+/// Builds a member entry for process `id`, with a distinct `server` value derived from it.
 fn listed(id: u64) -> Listed {
     Listed { id, server: id << 32 }
 }
 
-/// Founds the first cluster with this member.
+/// Takes over the expired lease, forming a cluster with `me` as its only member.
 async fn found_cluster(g: &Fixture, me: u64) -> GroupId {
     let seen = g.storage.cluster().read().await.unwrap();
     let taken = g
@@ -63,7 +63,7 @@ async fn found_cluster(g: &Fixture, me: u64) -> GroupId {
     taken.unwrap().unwrap()
 }
 
-/// Runs a statement directly on the database.
+/// Runs a statement directly on the database, bypassing `Storage`.
 pub(crate) async fn execute_directly(g: &Fixture, statement: impl Into<String>) {
     let (url, statement) = (g.database.url(), AssertSqlSafe(statement.into()));
     match g.kind {
@@ -157,12 +157,12 @@ async fn a_lease_can_be_renewed_until_a_takeover(g: Fixture) {
     assert!(cluster.renew(first, 5_000).await.unwrap());
     let row = cluster.read().await.unwrap();
     assert!((1..=5_000).contains(&row.lease_left_millis), "{row:?}");
-    // The group itself may renew an expired lease.
+    // The current holder may renew its lease even after expiry.
     expire_lease(&g).await;
     assert!(cluster.read().await.unwrap().lease_left_millis < 0);
     assert!(cluster.renew(first, LEASE_MILLIS).await.unwrap());
     assert!(cluster.read().await.unwrap().lease_left_millis > 0);
-    // A group with the same epoch but another id is a different one.
+    // A matching epoch is not enough: the group ID must match as well.
     let impostor = GroupId {
         id: first.id + 1,
         ..first
@@ -228,7 +228,7 @@ async fn a_listed_survivor_can_take_over_before_the_lease_expires(g: Fixture) {
     assert!(seen.lease_left_millis > 0);
     let at_once = |me, listed| takeover(me, TakeoverReason::AllDead { listed });
     assert_eq!(cluster.take_over(&seen, &at_once(3, 3)).await.unwrap(), None);
-    // It was listed as 2, and has the id 4 from now on.
+    // The survivor was listed as member 2 and takes over under its new ID, 4.
     let taken = cluster.take_over(&seen, &at_once(4, 2)).await.unwrap().unwrap();
     assert_eq!(taken.epoch, group.epoch + 1);
     assert_eq!(cluster.read().await.unwrap().members, [listed(4)]);
@@ -350,7 +350,7 @@ async fn an_old_id_still_leads_to_its_server(g: Fixture) {
     let first = cluster.register(&server("one", &[])).await.unwrap();
     let other = cluster.register(&server("two", &[])).await.unwrap();
     let second = cluster.register(&server("one", &[])).await.unwrap();
-    // A registration may be repeated after a timeout.
+    // A registration may be retried after a timeout.
     cluster.register_as(second, &server("one", &[])).await.unwrap();
     cluster.leave(second).await.unwrap();
     let key = async |id| cluster.server_key_of(id).await.unwrap();
@@ -358,11 +358,11 @@ async fn an_old_id_still_leads_to_its_server(g: Fixture) {
         assert_eq!(key(id).await.as_deref(), Some(expected), "{id}");
     }
     assert_eq!(key(second + 1).await, None);
-    // A gap in the IDs, as after a failover, expires nothing.
+    // A gap in the IDs, such as after a failover, does not expire older ones.
     cluster.register_as(50_000, &server("three", &[])).await.unwrap();
     assert_eq!(key(first).await.as_deref(), Some("one"));
 
-    // Only the IDs of the last 10,000 starts are remembered.
+    // Only the 10,000 most recent IDs are retained.
     let starts: Vec<_> = (50_001..59_998).map(|id| format!("({id}, 'three')")).collect();
     let add = format!("INSERT INTO server_ids (id, server_key) VALUES {}", starts.join(", "));
     g.database.execute(&add).await.unwrap();
@@ -423,7 +423,7 @@ async fn the_time_since_a_heartbeat_uses_the_databases_clock(g: Fixture) {
     let cluster = g.storage.cluster();
     let silent = cluster.register(&server("one", &[])).await.unwrap();
     let loud = cluster.register(&server("two", &[])).await.unwrap();
-    // The clocks of the nodes do not matter.
+    // Advancing the node's own clock must have no effect.
     g.time.advance(86_400 * crate::fixture::SECOND);
     execute_directly(
         &g,
@@ -482,7 +482,7 @@ async fn the_certificate_authority_is_created_once(g: Fixture) {
     assert_eq!(stored[0].len(), 600);
     assert_eq!(other.cluster().ca().await.unwrap(), Some(stored.remove(0)));
     let key = g.storage.cluster().announcement_key(b"first").await.unwrap();
-    assert_eq!(key, b"first", "a secret of its own");
+    assert_eq!(key, b"first", "announcement key should be stored separately from the CA");
     assert_eq!(other.cluster().announcement_key(b"second").await.unwrap(), b"first");
 }
 
@@ -505,7 +505,7 @@ async fn a_change_on_one_node_is_reported_on_another(g: Fixture) {
     before.properties += 1;
 
     let id = other.cluster().register(&server("one", &[])).await.unwrap();
-    // A heartbeat alone is no change.
+    // A heartbeat by itself does not count as a change.
     other
         .cluster()
         .heartbeat(id, &state(NodeStatus::Alone, &[]))
@@ -547,7 +547,7 @@ async fn listening_on_postgres_resumes_after_a_lost_connection() {
     let mut connection = PgConnection::connect(g.database.url()).await.unwrap();
     let mut known: HashSet<i32> = HashSet::new();
     for _ in 0..2 {
-        // Find the listening connection, and kill it. Not the one killed before.
+        // Wait for a listening connection that has not been killed yet, then kill it.
         let pid = loop {
             let pids: Vec<i32> = sqlx::query_scalar(LISTENERS).fetch_all(&mut connection).await.unwrap();
             if let Some(pid) = pids.into_iter().find(|pid| !known.contains(pid)) {

@@ -1,4 +1,4 @@
-//! Messages of earlier times, and compliance archives.
+//! Backdated messages, compliance archives and legal holds.
 
 use storage::{ArchiveFilter, LegalHold, LogId, LogOwner, PageEnd, StoredMessage};
 

@@ -1,4 +1,4 @@
-//! Rosters of others after the deletion of an account or a host.
+//! Cleanup of other users' rosters after an account or host is deleted.
 
 use storage::{AccountId, Credentials, RosterItem, Subscription};
 
@@ -20,7 +20,7 @@ fn item(jid: &str) -> RosterItem {
     }
 }
 
-/// A contact with everything that a new account of the same name must not inherit.
+/// Builds a roster item with all the subscription state that a new account of the same name must not inherit.
 fn friend(jid: &str) -> RosterItem {
     RosterItem {
         subscription: Subscription::From,
@@ -38,7 +38,7 @@ fn stranger(jid: &str) -> RosterItem {
     }
 }
 
-/// Two accounts that know an account of another host.
+/// Creates two accounts whose rosters refer to Romeo, who is on another host.
 async fn contacts(g: &Fixture) -> [AccountId; 2] {
     let host = g.storage.hosts().add("montague.example").await.unwrap();
     let accounts = g.storage.accounts();
@@ -69,7 +69,7 @@ async fn expect_ended(g: &Fixture, [juliet, nurse]: [AccountId; 2]) {
     assert!(roster.load(nurse).await.unwrap().0.is_empty());
     let owners = roster.owners_of_contact(ROMEO, None, AccountId::new(0)).await.unwrap();
     assert!(owners.is_empty(), "{owners:?}");
-    // Clients get the change with the next version.
+    // The change bumps the roster version, so clients will pick it up.
     let since = roster.since(juliet, version - 1).await.unwrap();
     assert!(matches!(since, storage::RosterSince::Changes(changes) if changes.len() == 1));
 }
@@ -85,7 +85,7 @@ async fn a_deleted_account_leaves_no_subscriptions_in_other_rosters(g: Fixture) 
         .await;
     assert_eq!(found.unwrap(), [(juliet, named[0].clone()), (nurse, named[1].clone())]);
     let found = g.storage.roster().owners_of_contact(ROMEO, Some(g.host), juliet).await;
-    assert!(found.unwrap().is_empty(), "those of this host are left out");
+    assert!(found.unwrap().is_empty(), "accounts on the excluded host should be skipped");
     g.storage.roster().end_contact(ROMEO, None).await.unwrap();
     expect_ended(&g, owners).await;
 }

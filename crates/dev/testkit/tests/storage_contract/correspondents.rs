@@ -1,4 +1,4 @@
-//! Addresses that users have written to.
+//! Correspondents: the JIDs that each user has sent messages to.
 
 use storage::{AccountId, Correspondent, Correspondents};
 

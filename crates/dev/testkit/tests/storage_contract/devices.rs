@@ -1,4 +1,4 @@
-//! Devices (XEP-0494).
+//! Device tracking and revocation (XEP-0494).
 
 use storage::{AccountId, Credentials, Cutoff, Device, DeviceUse, Devices, NewToken};
 
@@ -131,7 +131,7 @@ async fn a_revoked_device_loses_its_tokens(g: Fixture) {
     }
     let mut left = list(&g, juliet).await;
     left.retain(|it| it.client != "other");
-    assert_eq!(left.len(), 1, "it can log in with the password");
+    assert_eq!(left.len(), 1, "the device that knows the password should remain");
     assert_eq!((left[0].client.as_str(), left[0].has_token), ("both", false));
     let tokens = g.storage.tokens();
     let renewed = NewToken {
@@ -143,7 +143,7 @@ async fn a_revoked_device_loses_its_tokens(g: Fixture) {
     };
     assert!(
         !tokens.issue(juliet, "token", &renewed, None).await.unwrap(),
-        "a login from before the logout gets no new token"
+        "a login that predates the revocation should not get a new token"
     );
     assert_eq!(tokens.find(juliet, "token").await.unwrap().len(), 0);
     assert_eq!(tokens.find(juliet, "other").await.unwrap().len(), 1);

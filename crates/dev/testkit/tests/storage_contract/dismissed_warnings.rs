@@ -28,7 +28,7 @@ async fn a_dismissed_warning_belongs_to_one_account(g: Fixture) {
     assert_eq!(list(&g, romeo).await, ["c"]);
     assert!(g.storage.accounts().delete(juliet).await.unwrap());
     assert_eq!(list(&g, juliet).await, [""; 0]);
-    assert!(warnings.add(juliet, "a").await.is_err(), "the account is deleted");
+    assert!(warnings.add(juliet, "a").await.is_err(), "the account no longer exists");
 }
 
 async fn the_number_and_length_of_dismissed_warnings_are_limited(g: Fixture) {
@@ -40,7 +40,7 @@ async fn the_number_and_length_of_dismissed_warnings_are_limited(g: Fixture) {
     }
     let kept = list(&g, juliet).await;
     assert_eq!(kept.len() as i64, DismissedWarnings::MAX_PER_ACCOUNT);
-    assert_eq!(kept[0], "001", "the oldest one is deleted");
+    assert_eq!(kept[0], "001", "the oldest dismissal should be evicted");
     let refused = warnings.add(juliet, &"x".repeat(65)).await;
     assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
 }

@@ -1,4 +1,4 @@
-//! The last failed login of each account.
+//! Failed login tracking: each account's latest failure and its count for the past hour.
 
 use storage::{AccountId, FailedLogin, LoginFailure};
 
@@ -101,6 +101,6 @@ async fn failures_are_deleted_with_their_account(g: Fixture) {
     assert_eq!(logins.last(juliet, failed.at).await.unwrap(), None);
     assert!(
         logins.add(juliet, &failed, 1).await.is_err(),
-        "a login that was under way"
+        "an in-flight login should not record a failure for a deleted account"
     );
 }

@@ -1,4 +1,4 @@
-//! Databases that are unavailable or damaged.
+//! Storage behavior when the database is unavailable, locked or corrupt.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -45,7 +45,7 @@ async fn mysql_releases_the_locks_of_a_hanging_node() {
     expect_lock_released(Kind::Mysql).await;
 }
 
-/// A node hangs in the middle of a transaction. Another one must be able to write the locked row.
+/// Hangs one node mid-transaction and checks that another can still write the locked row.
 async fn expect_lock_released(kind: Kind) {
     let fixture = Fixture::new(kind).await;
     let juliet = fixture.account("juliet").await;
@@ -61,7 +61,7 @@ async fn expect_lock_released(kind: Kind) {
             let storage = Storage::open(&Options::new(&url)).await.unwrap();
             let edited = storage.roster().edit(juliet, "romeo@montague.example", 9, move |_| {
                 stands_still.send(()).unwrap();
-                // An error means that the test has failed and dropped the sender.
+                // Block until the test drops the sender, which also happens if it fails.
                 let _ = goes_on.recv();
                 RosterEdit::Put(item_named("silent"))
             });
@@ -69,6 +69,7 @@ async fn expect_lock_released(kind: Kind) {
         })
     });
     has_lock.await.unwrap();
+
     let edit = fixture
         .storage
         .roster()
@@ -76,8 +77,9 @@ async fn expect_lock_released(kind: Kind) {
             RosterEdit::Put(item_named("lively"))
         });
     edit.await.unwrap();
+
     drop(go_on);
-    assert!(silent.join().unwrap().is_err(), "its transaction was aborted");
+    assert!(silent.join().unwrap().is_err(), "the hung transaction should have been aborted");
     let (items, _) = fixture.storage.roster().load(juliet).await.unwrap();
     assert_eq!(items[0].name, "lively");
 }
@@ -140,7 +142,7 @@ async fn expect_recovery(kind: Kind) {
     }
 
     server.resume().unwrap();
-    // Other calls fail fast until the database has answered once.
+    // Await the queued write first, because other calls fail fast until the database has responded once.
     meanwhile.await.unwrap();
     storage.check().await.unwrap();
     storage
@@ -164,7 +166,7 @@ async fn expect_recovery(kind: Kind) {
         [b"before".as_slice(), b"meanwhile"]
     );
 
-    // Permanently unavailable: closing still ends, and the pending write fails.
+    // If the database never comes back, `close` still returns and the pending write fails.
     server.pause().unwrap();
     let lost = storage.log().append(message("lost")).unwrap();
     assert!(matches!(storage.close().await, Err(StorageError::Unavailable(_))));
@@ -178,11 +180,12 @@ struct Proxy {
     _directory: tempfile::TempDir,
 }
 
-/// State of the proxy.
+/// The proxy's fault state.
 #[derive(Clone, Copy, Default)]
 struct Cut {
+    /// Number of cuts so far.
     times: u64,
-    /// True if new connections are affected too.
+    /// Whether the cut also applies to new connections.
     lasts: bool,
 }
 
@@ -212,8 +215,8 @@ impl Proxy {
         }
     }
 
-    /// Drops all traffic of existing connections without closing them, like a broken network. With `lasts`, also that
-    /// of new connections, until [`Self::heal`].
+    /// Drops all traffic on existing connections without closing them, like a network failure. If `lasts` is set, new
+    /// connections are affected as well until [`Self::heal`].
     async fn cut(&self, lasts: bool) {
         self.cut.send_modify(|cut| {
             cut.times += 1;
@@ -261,7 +264,7 @@ async fn silently_broken_connections_do_not_block_the_cluster() {
         well
     };
     assert_eq!(read_by_all().await, 4);
-    // More cuts than the pool has connections, in case each one blocks a connection.
+    // Cut more times than the pool has connections, to catch a leak of one connection per cut.
     for cuts in 1..=4 {
         proxy.cut(false).await;
         let mut tries = 0;
@@ -275,7 +278,7 @@ async fn silently_broken_connections_do_not_block_the_cluster() {
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn queries_lost_in_an_outage_are_repeated() {
-    // The default has as many connections for ordinary statements.
+    // Matches the default pool size for ordinary statements.
     const STATEMENTS: usize = 4;
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let proxy = Proxy::start(&server).await;
@@ -295,20 +298,20 @@ async fn queries_lost_in_an_outage_are_repeated() {
             .map(|storage| tokio::spawn(async move { storage.accounts().get(juliet).await }))
             .collect::<Vec<_>>()
     };
-    for asked in ask_all() {
-        asked.await.unwrap().unwrap();
+    for query in ask_all() {
+    query.await.unwrap().unwrap();
     }
     storage.log().append(message("before")).unwrap().await.unwrap();
     storage.cluster().read().await.unwrap();
 
     proxy.cut(true).await;
-    let asked = ask_all();
+    let queries = ask_all();
     let appended = storage.log().append(message("meanwhile")).unwrap();
     assert!(storage.cluster().read().await.is_err(), "the database is unavailable");
     proxy.heal();
     while storage.cluster().read().await.is_err() {}
-    for asked in asked {
-        assert!(asked.await.unwrap().unwrap().is_some());
+    for query in queries {
+    assert!(query.await.unwrap().unwrap().is_some());
     }
     appended.await.unwrap();
     let rows = storage.log().undelivered(juliet.into(), None, 9).await.unwrap();
@@ -329,7 +332,7 @@ async fn a_change_waits_for_another_process_that_writes() {
         let accounts = g.storage.accounts().clone();
         tokio::spawn(async move { accounts.set_lock(juliet, Some(&Lock::default())).await })
     };
-    // Reads do not wait.
+    // Reads are not blocked.
     assert_eq!(g.storage.accounts().get(juliet).await.unwrap().unwrap().lock, None);
     other.execute("COMMIT").await.unwrap();
     appended.await.unwrap();

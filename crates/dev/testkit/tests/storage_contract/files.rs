@@ -1,4 +1,4 @@
-//! Uploaded files: limits, pieces, and what happens to them when their time or their account ends.
+//! Uploaded files: quotas, chunked storage, expiry and cleanup after account deletion.
 
 use storage::{
     AccountId, FileBegun, FileFilter, FilePlace, FileQuota, FileRoom, FileUsage, NewFile, PIECE_BYTES, StorageError,
@@ -79,9 +79,9 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
         (FilePlace::Database, storage::time(START + DAY))
     );
     assert_eq!(files.id_of(&stored.handle).await.unwrap().as_deref(), Some("a"));
-    assert_eq!(files.get("A").await.unwrap(), None, "ids are case-sensitive");
+    assert_eq!(files.get("A").await.unwrap(), None, "IDs are case-sensitive");
 
-    // An upload that never ends.
+    // Start an upload and let it time out.
     assert_eq!(
         files.begin(&file("b", juliet, 5), &QUOTA).await.unwrap(),
         FileBegun::Done
@@ -91,7 +91,7 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
     assert_eq!(expired(&g).await, ["b"]);
     assert!(
         !files.complete("b", storage::time(START + DAY)).await.unwrap(),
-        "it took too long"
+        "the upload should have timed out"
     );
     g.time.advance(DAY);
     assert_eq!(files.get("a").await.unwrap(), None);
@@ -120,7 +120,7 @@ async fn uploads_end_at_the_limits_of_the_account_and_of_the_server(g: Fixture) 
     assert_eq!(
         room,
         FileRoom::AccountFull(storage::time(START + SECOND + DAY)),
-        "three files in a day"
+        "the daily limit is three files"
     );
     g.time.advance(DAY);
     assert_eq!(files.room(romeo, 1, &QUOTA).await.unwrap(), FileRoom::Enough);
@@ -183,7 +183,7 @@ async fn contents_are_stored_in_pieces(g: Fixture) {
     let piece: Vec<u8> = (0..=250).cycle().take(PIECE_BYTES).collect();
     files.put_piece("a", 0, &piece).await.unwrap();
     files.put_piece("a", 1, b"the end").await.unwrap();
-    // A repetition, after a broken connection, does no harm.
+    // Writing a chunk is idempotent, so it can be retried after a connection failure.
     files.put_piece("a", 1, b"the end").await.unwrap();
     for (number, part, expected) in [
         (0, 0..PIECE_BYTES, Some(&piece[..])),
@@ -202,6 +202,6 @@ async fn contents_are_stored_in_pieces(g: Fixture) {
     assert_eq!(
         files.piece("a", 0, 0..1).await.unwrap(),
         None,
-        "pieces are deleted with their file"
+        "chunks should be deleted with their file"
     );
 }

@@ -8,7 +8,7 @@ use futures_util::future::LocalBoxFuture;
 use storage::{AccountId, Clock, Credentials, HostId, LogOwner, Options, ScramKeys, Storage, StoredMessage};
 use testkit::databases::{Kind, TestDatabase, migrated};
 
-/// 2026-01-01T00:00:00Z.
+/// The fixture clock's initial time, 2026-01-01T00:00:00Z, as Unix time in microseconds.
 pub(crate) const START: i64 = 1_767_225_600_000_000;
 pub(crate) const SECOND: i64 = 1_000_000;
 
@@ -89,7 +89,7 @@ impl Fixture {
             .unwrap()
     }
 
-    /// A message for an account, with the next id.
+    /// Builds an incoming message for `account` with the next log ID.
     pub(crate) fn message(&self, account: AccountId, text: &str) -> StoredMessage {
         let stanza = format!("<message><body>{text}</body></message>");
         StoredMessage::received(
@@ -100,12 +100,12 @@ impl Fixture {
         )
     }
 
-    /// Messages that wait for an account, in order.
+    /// Returns an account's undelivered messages, in order.
     pub(crate) async fn undelivered(&self, account: AccountId) -> Vec<StoredMessage> {
         self.undelivered_of(account.into()).await
     }
 
-    /// Messages that wait for an owner, in order.
+    /// Returns any log owner's undelivered messages, in order.
     pub(crate) async fn undelivered_of(&self, owner: LogOwner) -> Vec<StoredMessage> {
         self.storage.log().undelivered(owner, None, 100_000).await.unwrap()
     }
@@ -124,7 +124,7 @@ pub(crate) fn credentials(seed: u8) -> Credentials {
     }
 }
 
-/// An account with its current credentials version, as a successful password check returns them.
+/// Returns an account ID with its current credentials version, as a successful password check would.
 pub(crate) async fn login(storage: &Storage, account: AccountId) -> (AccountId, i64) {
     let stored = storage.accounts().get(account).await.unwrap().unwrap();
     (account, stored.credentials_version)

@@ -1,4 +1,4 @@
-//! Groups: members, visibility in rosters, and notifications of changes.
+//! Groups: membership, roster visibility and change notifications.
 
 use storage::{GroupConfig, GroupNumber, Groups, Member, SharedGroups, ShownTo, StorageError};
 
@@ -147,7 +147,7 @@ async fn every_change_is_reported_and_updates_the_groups_version(g: Fixture) {
             seen = changes.changed().await.unwrap().groups;
         }
     }
-    // A call without effect does not change the version.
+    // A no-op does not bump the version.
     assert!(!groups.remove_member(group, account).await.unwrap());
     assert_eq!(groups.version().await.unwrap(), last);
     other.close().await.unwrap();
@@ -163,7 +163,7 @@ async fn deleting_an_account_removes_it_from_its_groups_and_is_reported(g: Fixtu
     assert_eq!(
         shared(&g).await,
         before,
-        "an account without groups does not change any"
+        "deleting a non-member should not change any group"
     );
     assert!(g.storage.accounts().delete(juliet).await.unwrap());
     let after = shared(&g).await;
@@ -180,7 +180,7 @@ async fn a_deleted_group_is_no_longer_a_viewer(g: Fixture) {
     assert_eq!(
         numbers.len(),
         2,
-        "a group that is a viewer counts, although it is not shown itself"
+        "a viewer group should be included even if it is not shown itself"
     );
     assert!(numbers.contains(&viewers));
     assert!(groups.delete(g.host, "viewers").await.unwrap());
@@ -199,7 +199,7 @@ async fn a_refused_group_leaves_no_trace(g: Fixture) {
     assert!(groups.list(g.host).await.unwrap().is_empty());
 }
 
-/// Another node reads while members change. The same version of a group must always have the same members.
+/// Reads a group from another node while its membership changes. A given version must always have the same members.
 async fn groups_are_read_consistently(g: Fixture) {
     const CHANGES: usize = 60;
     let other = g.open_again(|_| {}).await;

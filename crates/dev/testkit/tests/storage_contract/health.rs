@@ -1,4 +1,4 @@
-//! Diagnostics of the database.
+//! Database health diagnostics.
 
 use storage::DatabaseKind;
 

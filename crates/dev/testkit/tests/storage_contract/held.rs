@@ -1,4 +1,4 @@
-//! Policies for strangers, and held messages.
+//! Stranger policies and the messages held under them.
 
 use std::time::Duration;
 
@@ -90,7 +90,7 @@ async fn only_one_release_gets_a_message(g: Fixture) {
     held.end_lock(juliet, first, &[of_a[1].id]).await.unwrap();
     assert_eq!(held.read(juliet, "a@x").await.unwrap(), of_a[1..]);
     assert_eq!(claim(None).await.1, of_a[1..]);
-    // These releases have never ended.
+    // The last two releases never finish, so their claims time out.
     g.time.advance(600 * SECOND);
     assert_eq!(claim(None).await.1.len(), 2);
 }
@@ -113,12 +113,12 @@ async fn a_notice_is_due_for_new_messages_after_a_pause(g: Fixture) {
     hold(&g, juliet, "c@x", 1).await;
     assert!(
         !is_due().await,
-        "the pause outlasts the message that the notice told of"
+        "the cooldown should continue after the announced message is discarded"
     );
     g.time.advance(61 * SECOND);
     assert!(is_due().await);
     g.time.advance(61 * SECOND);
-    assert!(!is_due().await, "nothing is new");
+    assert!(!is_due().await, "no messages have arrived since the last notice");
 }
 
 async fn messages_expire_and_go_with_their_account(g: Fixture) {

@@ -1,4 +1,4 @@
-//! Disabled and deleted hosts.
+//! Disabling and deleting virtual hosts.
 
 use storage::{
     AuditFilter, Credentials, GroupConfig, HostChange, HostDeleted, HostId, NewApiToken, NewAuditEntry, Role, ShownTo,
@@ -27,7 +27,7 @@ async fn account(g: &Fixture, host: HostId, name: &str) -> storage::AccountId {
         .unwrap()
 }
 
-/// All hosts, each with whether it is enabled.
+/// Returns `(domain, is_enabled)` for every host.
 async fn served(g: &Fixture) -> Vec<(String, bool)> {
     let hosts = g.storage.hosts().list().await.unwrap();
     hosts
@@ -64,7 +64,7 @@ async fn a_disabled_host_keeps_its_data_and_the_last_one_cannot_be_disabled(g: F
     assert_eq!(g.storage.accounts().count(montague).await.unwrap(), 1);
     assert!(
         g.storage.properties().version().await.unwrap() > version,
-        "the change is reported to all servers"
+        "the change should be announced to all nodes"
     );
     assert_eq!(
         hosts.set_disabled("montague.example", false).await.unwrap(),
@@ -82,7 +82,7 @@ async fn deleting_a_host_deletes_its_data_and_nothing_else(g: Fixture) {
     );
     let admins = g.storage.administrators();
     admins.grant(juliet, Role::Owner, "x").await.unwrap();
-    // A role for the host, and a role of one of its accounts.
+    // Grant one role that is scoped to the host, and one to an account on the host.
     admins.grant(nurse, Role::Host(montague), "x").await.unwrap();
     admins.grant(romeo, Role::Owner, "x").await.unwrap();
     let tokens = g.storage.api_tokens();
@@ -101,7 +101,7 @@ async fn deleting_a_host_deletes_its_data_and_nothing_else(g: Fixture) {
         };
         tokens.add(&[hash; 32], &token).await.unwrap();
     }
-    // A group on each host, with members of both.
+    // Create a group on each host, with members from both.
     let groups = g.storage.groups();
     let config = GroupConfig {
         display_name: "x".to_owned(),
@@ -164,7 +164,7 @@ async fn the_host_of_all_owners_cannot_be_deleted(g: Fixture) {
 
 async fn a_host_with_many_accounts_can_be_deleted(g: Fixture) {
     let montague = add_host(&g).await;
-    // More accounts than one transaction deletes.
+    // Create more accounts than a single transaction deletes.
     for number in 0..501 {
         account(&g, montague, &format!("montague{number}")).await;
     }

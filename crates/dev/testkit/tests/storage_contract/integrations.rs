@@ -34,7 +34,7 @@ async fn number_all(g: &Fixture, now: i64) {
     assert!(g.storage.events().number(newest, storage::time(now)).await.unwrap());
 }
 
-/// Position and JSON of the events behind a cursor.
+/// Returns the position and JSON of each event after the cursor.
 async fn read(events: &Events, after: i64) -> Vec<(i64, String)> {
     let blocks = events.read(after).await.unwrap();
     let clock = storage::ServerClock::new(std::sync::Arc::new(storage::SystemClock));
@@ -53,7 +53,7 @@ async fn events_are_numbered_in_the_order_of_their_ids_and_expire(g: Fixture) {
     }
     number_all(&g, 1000).await;
     log.publish(Some(third));
-    // The clock has gone back.
+    // Positions keep increasing even though the clock has stepped back.
     number_all(&g, 500).await;
     let all = read(events, 0).await;
     for ((position, json), expected) in all.iter().zip([(1000, "first"), (1001, "second"), (1002, "third")]) {

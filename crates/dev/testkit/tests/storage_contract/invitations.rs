@@ -1,4 +1,4 @@
-//! Invitations: how often and how long they can be used, and which names they reserve.
+//! Invitations and password reset links: usage limits, expiry and name reservation.
 
 use storage::{
     AccountId, Creation, Credentials, GroupConfig, InvitationAdded, InvitationPurpose, Invitations, NewAccount,
@@ -72,7 +72,7 @@ async fn an_invitation_creates_as_many_accounts_as_it_has_uses(g: Fixture) {
     made(&register(&g, "juliet", Some(1)).await);
     assert_eq!(register(&g, "juliet", Some(1)).await, Creation::Taken);
     let left = invitations.find(&[1; 32]).await.unwrap().unwrap().uses;
-    assert_eq!(left, 1, "a refused name uses nothing");
+    assert_eq!(left, 1, "a rejected registration should not consume a use");
     made(&register(&g, "romeo", Some(1)).await);
     assert_eq!(register(&g, "tybalt", Some(1)).await, Creation::NotInvited);
     assert_eq!(invitations.find(&[1; 32]).await.unwrap(), None);
@@ -95,7 +95,7 @@ async fn a_name_is_reserved_for_the_invited_person(g: Fixture) {
     assert_eq!(
         register(&g, "tybalt", Some(1)).await,
         Creation::NotInvited,
-        "it is for juliet"
+        "the invitation is only valid for the name juliet"
     );
     made(&register(&g, "juliet", Some(1)).await);
 
@@ -160,7 +160,7 @@ async fn an_invitation_ends_with_its_time_and_its_account(g: Fixture) {
     g.time.advance(HOUR);
     assert_eq!(invitations.find(&[2; 32]).await.unwrap(), None);
     assert!(ids().await.is_empty());
-    // XEP-0445 §5: a registration that has begun may end later.
+    // XEP-0445 §5: a registration that is already in progress may complete after the token expires.
     assert_eq!(invitations.delete_expired().await.unwrap(), 0);
     made(&register(&g, "romeo", Some(2)).await);
     assert_eq!(invitations.delete_expired().await.unwrap(), 1);
@@ -182,11 +182,11 @@ async fn a_contact_is_added_once(g: Fixture) {
     assert_eq!(
         register(&g, "tybalt", Some(1)).await,
         Creation::NotInvited,
-        "it allows no account"
+        "a contact invitation should not allow registration"
     );
     assert!(
         !invitations.use_for_contact(&[1; 32], romeo).await.unwrap(),
-        "it is juliet's"
+        "the invitation belongs to juliet"
     );
     assert!(invitations.use_for_contact(&[1; 32], juliet).await.unwrap());
     assert!(!invitations.use_for_contact(&[1; 32], juliet).await.unwrap());
@@ -215,7 +215,8 @@ async fn invitations_of_an_account_are_limited(g: Fixture) {
     add(&g, &new(&g, most)).await;
 }
 
-/// Adds a link for a new password of the first account, and of the second one, and a contact link of the first one.
+/// Adds password reset links for `first` (token 1) and `second` (token 2), and a contact invitation from `first` (token
+/// 3).
 async fn add_links(g: &Fixture, first: AccountId, second: AccountId) {
     let links = [
         (1, InvitationPurpose::Password, first),
@@ -232,7 +233,7 @@ async fn add_links(g: &Fixture, first: AccountId, second: AccountId) {
     }
 }
 
-/// Checks that only the link for a new password of the first account has ended.
+/// Asserts that the first account's password reset link is the only one that has been invalidated.
 async fn check_first_link_has_ended(g: &Fixture) {
     for (token, is_valid) in [(1, false), (2, true), (3, true)] {
         let found = g.storage.invitations().find(&[token; 32]).await.unwrap();
@@ -257,7 +258,7 @@ async fn a_link_for_a_new_password_is_used_once_and_for_its_account(g: Fixture) 
     let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
     add_links(&g, juliet, romeo).await;
     let credentials = Credentials::default();
-    // The links 1 and 2 are for new passwords of these accounts, and link 3 is for a contact.
+    // Token 1 is Juliet's reset link, token 2 is Romeo's, and token 3 is a contact invitation.
     for (token, expected) in [(2, false), (3, false), (1, true), (1, false)] {
         let (accounts, hash) = (g.storage.accounts(), [token; 32]);
         let changed = accounts.change_credentials_with_link(juliet, &hash, &credentials);

@@ -1,4 +1,4 @@
-//! The change journal.
+//! Reading and compacting the change journal.
 
 use std::collections::HashSet;
 
@@ -53,7 +53,7 @@ async fn compaction_deletes_only_expired_rows(g: Fixture) {
         .unwrap();
 
     journal.compact().await.unwrap();
-    // Exposes all remaining rows to the reader.
+    // Make all remaining rows visible to the reader.
     let unstamp = format!("UPDATE change_journal SET seen_at = {}", i64::MAX);
     g.database.execute(&unstamp).await.unwrap();
     assert_eq!(

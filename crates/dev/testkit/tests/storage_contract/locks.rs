@@ -1,4 +1,5 @@
-//! Locks of operations that hang or are cancelled. A future that is no longer polled stands in for a hung node.
+//! Release of database locks held by hung or canceled operations. A future that is no longer polled simulates a hung
+//! node.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -9,11 +10,11 @@ use testkit::databases::{Kind, Session, fresh};
 
 use crate::Fixture;
 
-/// Advances `work` one step at a time, and leaves it hanging as soon as `probe` returns this number of rows.
+/// Polls `work` one step at a time and leaves it hanging as soon as the `probe` query returns exactly `rows` rows.
 async fn hang_when(mut work: Pin<&mut impl Future>, url: &str, probe: &str, rows: usize) {
     let mut observer = Session::connect(url).await.unwrap();
     while observer.run(probe).await.unwrap() != rows {
-        assert!(work.as_mut().now_or_never().is_none(), "finished before: {probe}");
+        assert!(work.as_mut().now_or_never().is_none(), "operation finished before the probe matched: {probe}");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -75,7 +76,7 @@ async fn hang_account_restore(kind: Kind) {
     assert!(error.is_transient(), "{error:?}");
 }
 
-/// The driver reports the cancelled statement's error in place of sending the `ROLLBACK`.
+/// Covers the case where the driver reports the canceled statement's error instead of sending the `ROLLBACK`.
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn late_error_of_a_cancelled_statement_leaves_no_transaction_open_on_mysql() {
@@ -96,7 +97,7 @@ async fn late_error_of_a_cancelled_statement_leaves_no_transaction_open_on_mysql
         .unwrap();
     drop(blocker);
 
-    // Gives the pool time to take the connection back.
+    // Give the pool time to reclaim the connection.
     g.open_again(|_| {}).await;
 
     // This write relies on autocommit.

@@ -1,4 +1,4 @@
-//! The message log.
+//! The message log: ordering, acks, pagination, write queue limits and expiry.
 
 use std::{sync::mpsc, time::Duration};
 
@@ -150,12 +150,12 @@ async fn sent_messages_are_never_undelivered(g: Fixture) {
     assert_eq!(
         log.get(juliet.into(), sent.id).await.unwrap(),
         None,
-        "it is not archived"
+        "an unarchived sent message should not be kept"
     );
     assert_eq!(log.get(juliet.into(), in_archive.id).await.unwrap(), Some(in_archive));
 }
 
-/// Checks the query plan of the statement that `Log::undelivered` uses.
+/// Checks the query plan for the statement behind `Log::undelivered`.
 async fn undelivered_messages_are_found_without_reading_the_archive(g: Fixture) {
     let (juliet, other) = (g.account("juliet").await, g.account("rosaline").await);
     let mut rows: Vec<_> = (0..3_000)
@@ -173,7 +173,7 @@ async fn undelivered_messages_are_found_without_reading_the_archive(g: Fixture) 
     assert!(plan.contains("message_log_undelivered"), "{plan}");
 }
 
-/// PostgreSQL keeps the plan of a statement, which it makes while no message waits.
+/// PostgreSQL caches query plans, so a plan chosen while there was no backlog must stay efficient once there is one.
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn postgres_reads_only_the_acknowledged_messages_among_many_that_wait() {
@@ -199,7 +199,8 @@ async fn postgres_reads_only_the_acknowledged_messages_among_many_that_wait() {
     assert!((11..WAITING).contains(&read), "{read} rows were read");
 }
 
-/// Number of rows of the log that PostgreSQL has read. Waits for the end of all other connections, which report it then.
+/// Returns how many message log rows PostgreSQL has read. Waits for all other connections to close first, because that
+/// is when they report their statistics.
 async fn rows_read_by_postgres(url: &str) -> usize {
     const OTHERS: &str =
         "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
@@ -212,7 +213,7 @@ async fn rows_read_by_postgres(url: &str) -> usize {
     read.try_into().unwrap()
 }
 
-/// Query plan of a statement, after the statistics of the table are updated.
+/// Returns a statement's query plan, after refreshing the table statistics.
 pub(crate) async fn plan(g: &Fixture, select: &str) -> String {
     let url = g.database.url();
     let explain = |keyword: &str| AssertSqlSafe(format!("{keyword} {select}"));
@@ -294,7 +295,7 @@ async fn messages_are_read_by_their_ids(g: Fixture) {
     let of_rosaline = g.message(g.account("rosaline").await, "secret");
     append(&g, &[&rows[..], std::slice::from_ref(&of_rosaline)].concat()).await;
     let log = g.storage.log();
-    // One belongs to another account, and one does not exist.
+    // Mix in one ID that belongs to another account and one that does not exist.
     let mut ids: Vec<LogId> = rows.iter().rev().map(|row| row.id).collect();
     ids.splice(3..3, [of_rosaline.id, LogId::from_raw(77)]);
     let reversed: Vec<StoredMessage> = rows.into_iter().rev().collect();
@@ -379,7 +380,7 @@ async fn usage_counts_messages_and_bytes(g: Fixture) {
             ..g.message(juliet, "")
         })
         .into();
-    // Not awaited: queued messages count too.
+    // The writes are deliberately not awaited, because queued messages must also count.
     for row in &rows {
         drop(g.storage.log().append(row.clone()).unwrap());
     }
@@ -545,7 +546,7 @@ async fn closing_writes_queued_messages(g: Fixture) {
     assert!(matches!(other.check().await, Err(StorageError::Closed)));
 }
 
-/// Users move between servers: both write the last logins and messages at the same time.
+/// When users move between nodes, several nodes flush login times and messages for the same accounts concurrently.
 async fn servers_closing_at_the_same_time_write_their_queued_messages(g: Fixture) {
     let mut accounts = Vec::new();
     for number in 0..40 {
@@ -611,7 +612,7 @@ async fn expired_messages_and_those_of_deleted_accounts_are_deleted(g: Fixture) 
     append(&g, &[expired, kept[0].clone(), kept[1].clone()]).await;
     g.storage.accounts().delete(gone).await.unwrap();
     g.storage.log().flush().await.unwrap();
-    // Another node may write these before it knows of the deletion.
+    // Another node may write these before it learns of the deletion.
     append(
         &g,
         &[g.message(gone, "orphan"), delivered(archived(g.message(gone, "old")))],
@@ -627,7 +628,7 @@ async fn deletion_of_many_messages_keeps_those_of_existing_accounts(g: Fixture) 
     for number in 0..6 {
         accounts.push(g.account(&format!("guest-{number}")).await);
     }
-    // The first account, two in a row, and the last.
+    // Delete the first account, two adjacent ones and the last.
     let deleted = [0, 2, 3, 5].map(|index| accounts[index]);
     for account in deleted {
         g.storage.accounts().delete(account).await.unwrap();

@@ -1,4 +1,4 @@
-//! What a login reads, and the login cache, which never returns outdated data of an account.
+//! Login and session-start queries, and the login cache, which must never return stale account data.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ async fn with_cache(g: &Fixture) -> Storage {
 
 async fn login(storage: &Storage, g: &Fixture, name: &str) -> Option<Arc<Login>> {
     let accounts = storage.accounts();
-    // Twice, so that the second result may come from the cache.
+    // Look the account up twice so that the second result can come from the cache.
     let first = accounts.for_login(g.host, name, true).await.unwrap();
     let second = accounts.for_login(g.host, name, true).await.unwrap();
     assert_eq!(first, second, "{name}");
@@ -144,7 +144,7 @@ async fn nothing_is_cached_that_other_processes_may_change(g: Fixture) {
         .await
         .unwrap()
         .unwrap();
-    // On SQLite the cache relies on being the only process that writes.
+    // With SQLite, the cache assumes that no other process writes to the database.
     let is_seen = g.kind != Kind::Sqlite;
     assert_eq!(known.lock.is_some(), is_seen);
     assert_eq!(login(&here, &g, "juliet").await.unwrap().lock, Some(lock.clone()));

@@ -1,4 +1,4 @@
-//! Look-alike account names (UTS #39): refused or allowed.
+//! Detection of confusable (look-alike) account names, per UTS #39.
 
 use storage::{AccountId, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, Storage};
 
@@ -34,7 +34,7 @@ async fn a_look_alike_name_is_refused_if_requested(g: Fixture) {
     created_id(&create_without_lookalikes(&g.storage, g.host, "juliet").await);
     let looks_like = |name: &str| Creation::LooksLike(name.to_owned());
     for (name, expected) in [
-        // Cyrillic і and е, a Greek ι.
+        // Cyrillic і, Cyrillic е and Greek ι.
         ("jul\u{456}et", looks_like("juliet")),
         ("juli\u{435}t", looks_like("juliet")),
         ("jul\u{3b9}et", looks_like("juliet")),
@@ -50,9 +50,9 @@ async fn a_look_alike_name_is_refused_if_requested(g: Fixture) {
     let found = accounts.find_lookalike(g.host, "jul\u{456}et").await.unwrap();
     assert_eq!(found.as_deref(), Some("juliet"));
     assert_eq!(accounts.find_lookalike(other, "jul\u{456}et").await.unwrap(), None);
-    // Names on another host do not matter.
+    // Names on different hosts never conflict.
     created_id(&create_without_lookalikes(&g.storage, other, "jul\u{456}et").await);
-    // If allowed, it is created. An existing name is then still distinguished from a look-alike.
+    // When look-alikes are allowed, both accounts can exist. An exact match is then still reported as `Taken`.
     g.account("jul\u{456}et").await;
     for name in ["juliet", "jul\u{456}et"] {
         assert_eq!(
@@ -66,7 +66,7 @@ async fn a_look_alike_name_is_refused_if_requested(g: Fixture) {
 
 async fn one_of_several_concurrent_look_alike_names_is_accepted(g: Fixture) {
     let other = g.open_again(|_| ()).await;
-    // о is Cyrillic, ο is Greek: twelve names that look the same.
+    // Combine Latin, Cyrillic, Greek and Armenian forms of "o" into twelve identical-looking names.
     let names =
         ["o", "\u{43e}", "\u{3bf}"].map(|a| ["o", "\u{43e}", "\u{3bf}", "\u{585}"].map(|b| format!("b{a}{b}k")));
     let attempts = names.into_iter().flatten().enumerate().map(|(number, name)| {
@@ -93,7 +93,7 @@ async fn a_name_is_available_after_its_look_alike_is_deleted(g: Fixture) {
 }
 
 async fn the_look_alike_index_covers_existing_accounts(g: Fixture) {
-    // More than one transaction handles.
+    // Create more accounts than a single transaction processes.
     for number in 0..450 {
         g.account(&format!("m{number}")).await;
     }
@@ -102,7 +102,7 @@ async fn the_look_alike_index_covers_existing_accounts(g: Fixture) {
     let before = "UPDATE accounts SET skeleton = NULL";
     let older = "UPDATE counters SET value = 170000 WHERE name = 'lookalikes'";
     let otherwise = "UPDATE accounts SET skeleton = 'x' WHERE localpart < 'm2'";
-    // First names without a skeleton; then, after an update of the Unicode data, those with an outdated one.
+    // Missing skeletons are always filled in. Outdated ones are recomputed only after a Unicode data update.
     for (statement, also, expected) in [(before, None, 450), (otherwise, None, 0), (otherwise, Some(older), 112)] {
         execute_directly(&g, statement).await;
         if let Some(also) = also {
@@ -119,7 +119,7 @@ async fn the_look_alike_index_covers_existing_accounts(g: Fixture) {
         create_without_lookalikes(&g.storage, g.host, "rn449").await,
         Creation::LooksLike("m449".to_owned())
     );
-    // An account created by a server of an older version, without a skeleton.
+    // Simulate an account created by an older node that does not store skeletons.
     execute_directly(&g, "UPDATE accounts SET skeleton = NULL WHERE localpart = 'm17'").await;
     assert_eq!(
         create_without_lookalikes(&g.storage, g.host, "rn17").await,

@@ -9,7 +9,7 @@ use testkit::databases::{Durability, Kind, Server};
 use crate::backup::restore;
 use crate::fixture::{Fixture, credentials};
 
-/// How many IDs of each kind the database could have lost without a collision.
+/// Number of IDs of each kind that the database must be able to lose without causing a collision.
 const LOST_IDS: i64 = 10_000;
 
 #[tokio::test]
@@ -24,7 +24,7 @@ async fn mysql_never_reuses_lost_ids() {
     never_reuses_lost_ids(Kind::Mysql).await;
 }
 
-/// What happens to Hearth's processes during the failover.
+/// Whether the nodes stay up during the database failover.
 #[derive(Debug, Clone, Copy)]
 enum Nodes {
     KeepRunning,
@@ -76,7 +76,7 @@ async fn never_reuses_lost_ids(kind: Kind) {
     assert_eq!(next.get(), previous["account"] + 1, "IDs are skipped once per failover");
 }
 
-/// The worst case of a clock that steps back: every process sees the same microsecond.
+/// A frozen clock, which models the worst case of stepping back: every process sees the same microsecond.
 struct StoppedClock(i64);
 
 impl Clock for StoppedClock {
@@ -102,7 +102,7 @@ async fn lost_stanza_ids_are_not_reused_when_the_clock_steps_back() {
         let issued = stanza_ids_of_new_node(&options).await;
 
         let first_time = |ids: &BTreeSet<LogId>| ids.first().unwrap().timestamp();
-        assert_eq!(first_time(&issued), first_time(&lost), "{kind}: the time repeats");
+        assert_eq!(first_time(&issued), first_time(&lost), "{kind}: both runs should start at the same time");
         assert!(issued.is_disjoint(&lost), "{kind}");
     }
 }
@@ -136,7 +136,8 @@ async fn restore_in_place_does_not_reuse_later_ids() {
     }
 }
 
-/// Returns the latest value of each kind, including that of every generated column in the schema.
+/// Issues new IDs and versions, then returns the latest value of each kind, including every generated column in the
+/// schema.
 async fn issue_ids(storage: &Storage, host: HostId, juliet: AccountId) -> BTreeMap<String, i64> {
     let account = create_account(storage, host, "romeo").await;
     let node = storage.cluster().take_number().await.unwrap();

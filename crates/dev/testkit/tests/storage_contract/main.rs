@@ -1,7 +1,7 @@
-//! Contract of the storage crate: the same tests on SQLite, PostgreSQL and MariaDB.
+//! Contract tests for the `storage` crate, run against SQLite, PostgreSQL and MariaDB.
 #![allow(clippy::unwrap_used, missing_docs)]
 
-/// Generates a test per database for each function.
+/// Generates one test per database engine for each listed function.
 macro_rules! on_every_database {
     ($($story:ident),* $(,)?) => {
         on_every_database!(@module sqlite, Sqlite, $($story),*);

@@ -1,4 +1,4 @@
-//! Many accounts in one transaction, with their data.
+//! Bulk creation of accounts and their data in a single transaction.
 
 use storage::{
     AccountId, Creation, Credentials, InvitationPurpose, ListQuota, Lock, Lookalikes, NewAccount, NewAccountData,
@@ -87,7 +87,7 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
         assert_eq!(stored, contacts);
         let since = g.storage.roster().since(id, version - 2).await.unwrap();
         let RosterSince::Changes(last) = since else {
-            panic!("the changes are stored");
+            panic!("expected incremental roster changes");
         };
         let versions: Vec<i64> = last.iter().map(|(at, _)| *at).collect();
         assert_eq!(versions, [version - 1, version]);
@@ -119,7 +119,7 @@ async fn accounts_with_a_name_that_is_not_free_are_not_created(g: Fixture) {
     };
     g.storage.invitations().add(&invitation).await.unwrap();
     let no_keys = Credentials::default();
-    // The second name looks like the first one, and the last one like the account that exists.
+    // "paypa1" is confusable with "paypal", and "modem" with the existing account "modern".
     let names = ["paypal", "paypa1", "romeo", "modern", "juliet", "juliet", "modem"];
     for (lookalikes, expected) in [
         (Lookalikes::Refused, ["paypal", "juliet"]),

@@ -1,4 +1,4 @@
-//! Metrics history of servers.
+//! Per-node metrics history and outage records.
 
 use std::time::Duration;
 
@@ -124,7 +124,7 @@ async fn outages_begin_when_a_server_stops_or_fails_and_end_when_it_is_back(g: F
     assert_eq!(
         of("killed").await,
         [],
-        "the same process has joined again, and was not removed"
+        "rejoining from the same process without being removed is not an outage"
     );
     start("killed", 2).await;
     assert_eq!(of("killed").await, [(OutageCause::Failed, true)]);

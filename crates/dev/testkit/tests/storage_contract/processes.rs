@@ -1,4 +1,4 @@
-//! Several processes on one database, and the sudden death of one of them.
+//! Multi-process access to one database, and durability when a process is killed.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,7 @@ on_every_database!(
     a_killed_writer_loses_no_message_that_it_confirmed,
 );
 
-/// Kills the process when the test fails.
+/// Kills the child process on drop, so that a failed test does not leak it.
 struct Guard(Child);
 
 impl Drop for Guard {
@@ -51,7 +51,7 @@ async fn inspecting_a_database_changes_nothing(g: Fixture) {
 }
 
 async fn processes_started_at_once_migrate_once(g: Fixture) {
-    // The fixture's database is migrated already, so this needs an empty one.
+    // The fixture's database is already migrated, so use an empty one.
     let empty = testkit::databases::fresh(g.kind).await.unwrap();
     let processes: Vec<_> = (0..5).map(|_| process("open", empty.url())).collect();
     for mut process in processes {
@@ -107,7 +107,7 @@ async fn a_killed_writer_loses_no_message_that_it_confirmed(g: Fixture) {
     assert!(answered.len() > 2_000, "{}", answered.len());
 }
 
-/// Records a line of output. Returns true for the first report that a message is durable.
+/// Records one line of the writer's output. Returns `true` if it reports a newly durable message.
 fn record_line(line: &str, answered: &mut HashSet<LogId>, acknowledged: &mut HashSet<LogId>) -> bool {
     let (event, id) = line.split_once(' ').unwrap();
     let id = id.parse().unwrap();

@@ -1,4 +1,4 @@
-//! System properties and secrets.
+//! Properties, their change history, and stored secrets.
 
 use storage::{Audit, Cutoff, NewValue, Properties, Scope, StorageError};
 
@@ -180,7 +180,7 @@ async fn a_secret_is_created_once(g: Fixture) {
     assert_eq!(
         other
             .secrets()
-            .get_or_create("fake-salt", || panic!("it is there"))
+            .get_or_create("fake-salt", || panic!("the secret should already exist"))
             .await
             .unwrap(),
         secrets[0]
@@ -232,7 +232,7 @@ async fn an_encrypted_value_is_marked_and_hidden_in_the_history(g: Fixture) {
         .collect();
     let mask = Some(Audit::MASK);
     let expected = [(mask, None), (None, Some("c2VzYW1l")), (mask, mask), (None, mask)];
-    assert_eq!(values, expected, "the node's value was not encrypted");
+    assert_eq!(values, expected, "only the unsealed per-node value should be visible");
     assert!(!properties.is_sealed("ldap.password").await.unwrap());
 
     let secrets = g.storage.secrets();
@@ -256,7 +256,7 @@ async fn several_changes_are_atomic(g: Fixture) {
         (value("a").await, value("b").await),
         (Some("1".into()), Some("2".into()))
     );
-    assert_eq!(properties.version().await.unwrap(), 1, "one version for all changes");
+    assert_eq!(properties.version().await.unwrap(), 1, "a batch should bump the version once");
     assert_eq!(properties.history(None, None, 10).await.unwrap().len(), 2);
 }
 
@@ -269,7 +269,7 @@ async fn a_change_can_depend_on_the_version_that_was_read(g: Fixture) {
     };
     let version = properties.version().await.unwrap();
     assert!(set(version, "1").await);
-    assert!(!set(version, "2").await, "another change came first");
+    assert!(!set(version, "2").await, "a stale version should be rejected");
     assert_eq!(
         properties.get(&Scope::Cluster, "a").await.unwrap().as_deref(),
         Some("1")

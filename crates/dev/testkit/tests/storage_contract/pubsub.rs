@@ -1,4 +1,4 @@
-//! Nodes of accounts and services, with their items and members.
+//! PEP and service PubSub nodes, with their items, affiliations and subscriptions.
 
 use std::time::Duration;
 
@@ -160,7 +160,7 @@ async fn a_full_node_loses_its_oldest_items(g: Fixture) {
     assert!(all(&g, &node).await.is_empty());
 }
 
-/// A reader whose rights were checked before a change must not see what was published after it.
+/// A reader whose access was checked before a PubSub node changed must not see items published after the change.
 async fn items_are_not_read_with_an_old_configuration(g: Fixture) {
     let juliet = of_account(g.account("juliet").await, JULIET);
     let node = create(&g, &juliet, "n").await;
@@ -338,7 +338,6 @@ async fn a_collection_lists_its_nodes_and_can_be_deleted_without_them(g: Fixture
     assert_eq!(find(&g, &service, "leaf").await.unwrap().collection, None);
 }
 
-/// Adds a contact to a roster.
 async fn contact(g: &Fixture, account: AccountId, jid: &str, subscription: Subscription) {
     let item = RosterItem {
         jid: jid.to_owned(),
@@ -362,7 +361,7 @@ fn wanted<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> LastItemsFor<'
     }
 }
 
-/// Owner and id of each last item.
+/// Returns the owner JID and item ID of each last published item that Juliet would receive.
 async fn last(g: &Fixture, owners: LastItemOwners<'_>, names: &[String]) -> Vec<(String, String)> {
     let found = g.storage.pubsub().last_items(&wanted(owners, names)).await.unwrap();
     found.into_iter().map(|last| (last.node.owner, last.item.id)).collect()
@@ -378,7 +377,7 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
 async fn last_items_come_from_the_account_and_those_it_sees(g: Fixture) {
     let juliet = g.account("juliet").await;
     let mut owners = Vec::new();
-    // The account itself has the newest nodes, and still comes first.
+    // Juliet's own PubSub nodes are created last but must still be returned first.
     for name in ["romeo", "nurse", "tybalt", "peter"] {
         let account = g.account(name).await;
         owners.push(of_account(account, &format!("{name}@capulet.example")));
@@ -406,7 +405,8 @@ async fn last_items_come_from_the_account_and_those_it_sees(g: Fixture) {
     let one = LastItemOwners::One("peter@capulet.example");
     assert_eq!(last(&g, one, &names).await, pairs(&[("peter@capulet.example", "mood")]));
 
-    // A subscription counts whatever the name is. Nodes of a service need a word in their configuration.
+    // An explicit subscription applies regardless of the requested names, but a service's PubSub node is included only
+    // if its configuration contains the `service_config` marker.
     let service = service(&g);
     let node = create(&g, &service, "news").await;
     publish(&g, &service, &node, "news", None).await;
@@ -475,7 +475,7 @@ async fn last_items_of_blocked_readers_are_left_out(g: Fixture) {
     assert_eq!(found, pairs(&[("d@capulet.example", "i")]));
 }
 
-/// Otherwise one login could need very much memory.
+/// Loading large payloads eagerly would let a single login use excessive memory.
 async fn large_last_items_have_no_payload(g: Fixture) {
     let account = g.account("juliet").await;
     let juliet = of_account(account, JULIET);
@@ -501,7 +501,7 @@ async fn large_last_items_have_no_payload(g: Fixture) {
     assert_eq!(found, [("large", 0, true), ("small", 4_096, false)]);
 }
 
-/// A new account with the old name must not get the data of the old one.
+/// A new account that reuses the name must not inherit the deleted account's data.
 async fn a_deleted_account_leaves_no_nodes_and_no_rights(g: Fixture) {
     let account = g.account("juliet").await;
     let (juliet, service) = (of_account(account, JULIET), service(&g));

@@ -1,4 +1,4 @@
-//! Push services (XEP-0357).
+//! Push notification registrations (XEP-0357).
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn a_registration_replaces_the_one_with_the_same_node(g: Fixture) {
     let resources: Vec<&str> = found.iter().map(|found| found.resource.as_str()).collect();
     assert_eq!(resources, ["tablet", "new"]);
     assert_eq!(found[1].options, None);
-    // A late answer to the old registration does not concern the new one.
+    // A late error for the old registration must not affect the new one.
     services.failed(old.id, true, "forbidden").await.unwrap();
     assert_eq!(list(&g, juliet).await, found);
     services.set_resource(found[1].id, "newer").await.unwrap();
@@ -115,7 +115,8 @@ async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixtur
     services.succeeded(fail(max - 1, true).await.unwrap().id).await.unwrap();
     assert!(!list(&g, juliet).await[0].is_failing);
     assert_eq!(state().await, (Some(g.storage.now()), None, 0));
-    // The counts and the week begin again.
+
+    // The success has reset both the failure counters and the one-week timer.
     g.time.advance(1);
     assert!(fail(1, true).await.is_some());
     g.time.pass(PushServices::FAILING_MAX);
@@ -165,6 +166,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
             services.enable(account, SERVICE, &node, &device, None).await.unwrap();
         }
     }
+
     let left = async || list(&g, juliet).await.into_iter().map(|it| it.node).collect::<String>();
     for ((resource, client), expected) in [(all[0], "2345"), (all[2], "345")] {
         let used = DeviceUse {
@@ -180,6 +182,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
         devices.revoke(juliet, id).await.unwrap();
         assert_eq!(left().await, expected);
     }
+
     let keys = accounts.credentials(juliet).await.unwrap().unwrap();
     assert!(accounts.upgrade_credentials(juliet, &keys, &keys).await.unwrap());
     assert_eq!(left().await, "345");
@@ -194,6 +197,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
     assert_eq!(left().await, "4");
     accounts.change_credentials(juliet, &keys).await.unwrap();
     assert_eq!(left().await, "");
+
     let outdated = storage::LoginVersions {
         credentials: 0,
         revocations: 0,
@@ -204,6 +208,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
             .await
             .is_err()
     );
+
     assert_eq!(list(&g, romeo).await.len(), all.len());
     accounts.set_lock(romeo, Some(&storage::Lock::default())).await.unwrap();
     assert_eq!(list(&g, romeo).await, []);

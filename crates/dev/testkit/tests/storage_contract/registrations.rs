@@ -1,4 +1,5 @@
-//! Registrations: their quota, their record and their approval; names of deleted accounts; quotas of young accounts.
+//! Account registration: rate limits, origin records, approval, reserved names of deleted accounts, and new-account
+//! quotas.
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const HOUR: i64 = 3600 * SECOND;
 const QUOTA: RegistrationQuota = RegistrationQuota {
     per_address: 2,
     per_network: 3,
-    // Open registration gets 8 of them.
+    // Open registration may use 8 of these 10.
     per_server: 10,
 };
 
@@ -86,7 +87,7 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
         let creation = register(&g, &format!("user{number}"), address).await;
         match limit {
             Some(limit) => assert_eq!(creation, Creation::TooMany(limit), "{address}"),
-            // A deletion makes no room for the next one.
+            // Deleting the account does not free up quota.
             None => assert!(g.storage.accounts().delete(made(&creation)).await.unwrap()),
         }
         g.storage
@@ -220,7 +221,7 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
     );
     assert_eq!(accounts.registration(juliet).await.unwrap(), None);
     let origin = accounts.origin(juliet).await.unwrap().unwrap();
-    assert_eq!(origin.source, OriginKind::OpenRegistration, "the rest stays");
+    assert_eq!(origin.source, OriginKind::OpenRegistration, "the account's origin should survive pruning");
     let young_until = async || {
         accounts
             .for_login(g.host, "juliet", true)
@@ -251,7 +252,7 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
     assert!(accounts.approve(juliet, storage::time(77)).await.unwrap());
     assert!(
         !accounts.approve(juliet, storage::time(99)).await.unwrap(),
-        "she waits no longer"
+        "the account is already approved"
     );
     assert_eq!(accounts.get(juliet).await.unwrap().unwrap().lock, None);
     assert_eq!(
@@ -261,7 +262,7 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
     accounts.set_lock(ids[0], Some(&Lock::default())).await.unwrap();
     assert!(
         !accounts.approve(ids[0], storage::time(0)).await.unwrap(),
-        "it has another lock"
+        "the account is locked for a different reason"
     );
 
     accounts

@@ -1,4 +1,4 @@
-//! Warnings that administrators got as a message.
+//! Deduplication of the warnings that are sent to administrators as messages.
 
 use storage::StorageError;
 
@@ -17,7 +17,7 @@ async fn a_warning_is_new_once_and_again_after_a_day_without_it(g: Fixture) {
     assert_eq!(record(&["b", "c"]).await.unwrap(), ["c"]);
     for _ in 0..30 {
         g.time.advance(HOUR + 1);
-        assert_eq!(record(&["b"]).await.unwrap(), [""; 0], "it has been there all the time");
+        assert_eq!(record(&["b"]).await.unwrap(), [""; 0], "an ongoing warning should not be reported again");
     }
     assert_eq!(record(&["a", "b"]).await.unwrap(), ["a"]);
     let refused = record(&[&"x".repeat(65)]).await;

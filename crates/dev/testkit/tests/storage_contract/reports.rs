@@ -1,4 +1,4 @@
-//! Reports of spam and abuse.
+//! Spam and abuse reports.
 
 use storage::{AccountId, Report};
 
@@ -19,7 +19,7 @@ async fn report(g: &Fixture, account: AccountId, jid: &str, text: &str) {
     g.storage.reports().add(account, &[report], 3).await.unwrap();
 }
 
-/// Reporter, reported address and text of all reports by users of a host.
+/// Returns `(reporter, reported JID, text)` for each report filed on `domain`, or on any host if `domain` is empty.
 async fn all(g: &Fixture, domain: &str) -> Vec<(String, String, String)> {
     let found = g.storage.reports().list(domain, None, 10).await.unwrap();
     found
@@ -39,7 +39,7 @@ async fn a_report_replaces_an_older_one_about_the_same_address(g: Fixture) {
     for (jid, text) in [("a", "first"), ("b", ""), ("a", "second"), ("c", ""), ("d", "Ж")] {
         report(&g, juliet, &format!("{jid}@spam.example"), text).await;
     }
-    // Each account has three reports at most, and the oldest is gone.
+    // Each account keeps at most three reports, so the oldest was evicted.
     let expected = [
         row("juliet", "d@spam.example", "Ж"),
         row("juliet", "c@spam.example", ""),

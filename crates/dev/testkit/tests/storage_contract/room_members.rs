@@ -1,4 +1,4 @@
-//! Rooms of groups and their bookmarks, and registrations of accounts with rooms elsewhere.
+//! Bookmarks for group rooms, and account registrations with remote rooms.
 
 use storage::{GroupBookmark, GroupConfig, GroupRoom, RoomAffiliation, RoomConfig, Rooms, StorageError};
 

@@ -1,4 +1,5 @@
-//! Chat rooms: configuration, affiliations and messages, and what becomes of them when something is deleted.
+//! Rooms (MUC): configuration, affiliations, history and visits, and their cleanup when a room, account or host is
+//! deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,9 +118,9 @@ async fn a_name_has_one_room_until_it_is_destroyed(g: Fixture) {
         .create(g.host, "hall", "tybalt@capulet.example", &config("x"))
         .await;
     assert_eq!(again.unwrap(), None);
-    assert_ne!(room(&g, "Hall").await, first, "names differ by case");
+    assert_ne!(room(&g, "Hall").await, first, "names should be case-sensitive");
     rooms.destroy(first, true, None).await.unwrap();
-    assert!(room(&g, "hall").await > first, "the number is never used again");
+    assert!(room(&g, "hall").await > first, "room numbers should never be reused");
     assert_eq!(rooms.find(g.host, "hall").await.unwrap().unwrap().destroyed, None);
 }
 
@@ -173,7 +174,7 @@ async fn rooms_count_for_their_creator_and_not_for_their_owner(g: Fixture) {
     rooms.destroy(garden, true, None).await.unwrap();
     assert_eq!(rooms.count_created(juliet).await.unwrap(), 1);
     assert!(g.storage.accounts().delete(account).await.unwrap());
-    assert_eq!(rooms.count_created(juliet).await.unwrap(), 0, "a new account has none");
+    assert_eq!(rooms.count_created(juliet).await.unwrap(), 0, "a recreated account should start at zero");
 }
 
 async fn lists_count_for_the_creator_of_their_rooms(g: Fixture) {
@@ -195,7 +196,7 @@ async fn lists_count_for_the_creator_of_their_rooms(g: Fixture) {
     };
     let texts = [juliet, nurse, "Amme", "für immer", nurse, "urn:1", &hats[0].title];
     assert_eq!(usage(juliet, garden).await, (3, texts.concat().len()));
-    assert_eq!(usage(juliet, hall).await, (1, juliet.len()), "the owner of the garden");
+    assert_eq!(usage(juliet, hall).await, (1, juliet.len()), "only the garden's owner entry should count");
     assert_eq!(usage(nurse, garden).await, (0, 0));
     rooms.destroy(hall, true, None).await.unwrap();
     assert_eq!(usage(juliet, garden).await, (0, 0));
@@ -372,7 +373,7 @@ async fn a_retracted_message_is_replaced(g: Fixture) {
     let log = g.storage.log();
     assert!(
         !log.replace_archived(garden.into(), row.id, b"<x/>").await.unwrap(),
-        "it is of another room"
+        "the message belongs to another room"
     );
     assert_eq!(texts(&g, hall, 9).await, ["<message>oops</message>"]);
     assert!(log.replace_archived(hall.into(), row.id, b"<x/>").await.unwrap());
@@ -395,11 +396,11 @@ async fn the_address_of_a_destroyed_room_is_released(g: Fixture) {
     );
     assert!(rooms.release(g.host, "garden").await.unwrap());
     assert!(!rooms.release(g.host, "garden").await.unwrap());
-    assert!(!rooms.release(g.host, "park").await.unwrap(), "it was never reserved");
+    assert!(!rooms.release(g.host, "park").await.unwrap(), "the name was never reserved");
     assert_eq!(rooms.find(g.host, "garden").await.unwrap(), None);
     assert_eq!(reserved("").await, "hall");
     room(&g, "garden").await;
-    assert!(!rooms.release(g.host, "garden").await.unwrap(), "there is a room again");
+    assert!(!rooms.release(g.host, "garden").await.unwrap(), "the name is in use again");
 }
 
 async fn members_of_a_group_have_its_affiliation(g: Fixture) {
@@ -418,7 +419,7 @@ async fn members_of_a_group_have_its_affiliation(g: Fixture) {
     rooms.set_group(hall, staff, Some("member")).await.unwrap();
     rooms.set_group(hall, staff, Some("admin")).await.unwrap();
     rooms.set_group(hall, family, Some("owner")).await.unwrap();
-    assert!(groups.version().await.unwrap() > version, "servers notice it");
+    assert!(groups.version().await.unwrap() > version, "the version should increase so that nodes see the change");
     let listed = rooms.groups(hall).await.unwrap().into_iter();
     let listed: Vec<_> = listed.map(|group| (group.name, group.affiliation)).collect();
     let expected = [("family", "owner"), ("staff", "admin")].map(|(name, word)| (name.to_owned(), word.to_owned()));
@@ -499,13 +500,14 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
         1
     );
     assert_eq!(rooms.find(g.host, "hall").await.unwrap(), None);
+
     let many = (0..250).map(|number| RoomAffiliation::new(&format!("user{number}@capulet.example"), "member"));
     let many: Vec<_> = many.collect();
     rooms.set_affiliations(garden, &many, &[]).await.unwrap();
     rooms.destroy(garden, false, None).await.unwrap();
     assert_eq!(rooms.find(g.host, "garden").await.unwrap(), None);
     assert_eq!(texts(&g, garden, 9).await.len(), 1);
-    // The next room at the address takes nothing over, and nothing stays behind.
+    // A new room with the same name inherits nothing, and creating it purges the old room's data.
     let next = room(&g, "garden").await;
     assert!(texts(&g, garden, 9).await.is_empty());
     assert_eq!(rooms.affiliations(garden).await.unwrap(), []);
@@ -596,6 +598,7 @@ async fn a_deleted_host_has_no_rooms_and_no_affiliations_elsewhere(g: Fixture) {
     ];
     let users = hats.clone().map(|hat| hat.jid);
     rooms.set_hats(hall, &users, &hats).await.unwrap();
+
     g.storage.hosts().delete("montague.example").await.unwrap();
     assert_eq!(rooms.hats(hall).await.unwrap(), hats[1..]);
     let left = rooms.affiliations(hall).await.unwrap();
@@ -633,7 +636,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
         };
         rooms.record_visits(&[change]).await.unwrap();
     };
-    // Seconds at which users entered and left.
+    // Returns each visit's nickname, join time and leave time, in seconds since `START`.
     let visits = async |filter: VisitFilter| {
         let found = rooms.visits(g.host, "hall", &filter, 10).await.unwrap();
         let second = |at: jiff::Timestamp| (at.as_microsecond() - START) / SECOND;
@@ -642,10 +645,11 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
             .map(|visit| (visit.visitor.nick, second(visit.entered_at), visit.left_at.map(second)));
         visits.collect::<Vec<_>>()
     };
+
     record(1, RoomVisitors::Entered(person("juliet"))).await;
     record(2, RoomVisitors::Entered(person("nurse"))).await;
     record(3, RoomVisitors::Left(person("juliet"))).await;
-    // Another server runs the room now. The nurse has gone, and Juliet has come back.
+    // The room has moved to another node. In the meantime, the nurse has left and Juliet has rejoined.
     record(4, RoomVisitors::Present(vec![person("juliet")])).await;
     record(5, RoomVisitors::Present(vec![person("juliet")])).await;
     let first = ("juliet".to_owned(), 1, Some(3));
@@ -692,7 +696,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     );
     assert!(rooms.past_rooms(g.host, "%", 9).await.unwrap().is_empty());
 
-    // The pages lead from a later room to the earlier one.
+    // Pagination continues from the recreated room into its predecessor's visits.
     let (room, at, users) = (
         room(&g, "hall").await,
         storage::time(START + 8 * SECOND),
@@ -735,7 +739,7 @@ async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
 }
 
-/// Both change the visits of the same users. They must not block each other.
+/// Both operations update the same users' visits, and must not deadlock.
 async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
     let rooms = g.storage.rooms();
     let users = (0..100).map(|number| RoomVisitor {
@@ -752,7 +756,7 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
         };
         let present = change(RoomVisitors::Present(users.clone()));
         rooms.record_visits(&[present]).await.unwrap();
-        // The deletion begins with the earliest visit, this with the latest one.
+        // Deletion starts with the earliest visit, so record the departures in the opposite order.
         let left = users.iter().rev().cloned().map(RoomVisitors::Left);
         let left: Vec<VisitorsChange> = left.map(change).collect();
         let (recorded, deleted) = tokio::join!(rooms.record_visits(&left), async {
@@ -765,7 +769,7 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
             .visits(g.host, "hall", &VisitFilter::default(), 400)
             .await
             .unwrap();
-        assert_eq!(visits.len(), round * users.len(), "each visit is kept once");
+        assert_eq!(visits.len(), round * users.len(), "each visit should be stored exactly once");
     }
 }
 

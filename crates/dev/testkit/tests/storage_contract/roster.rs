@@ -1,4 +1,4 @@
-//! Rosters and their versions.
+//! Roster storage, versioning and quotas.
 
 use storage::{
     AccountId, ListQuota, Roster, RosterChange, RosterEdit, RosterItem, RosterSince, StorageError, Subscription,
@@ -76,7 +76,7 @@ async fn every_change_gets_the_next_version(g: Fixture) {
     let juliet = g.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
     assert_eq!(roster.upsert(juliet, item("a@x"), MAX).await.unwrap(), start + 1);
-    // A call without effect does not change the version.
+    // A no-op does not bump the version.
     assert_eq!(roster.upsert(juliet, item("a@x"), MAX).await.unwrap(), start + 1);
     assert_eq!(roster.remove(juliet, "b@x").await.unwrap(), None);
     assert_eq!(roster.remove(juliet, "a@x").await.unwrap(), Some(start + 2));
@@ -109,7 +109,7 @@ async fn a_client_gets_the_changes_since_its_version(g: Fixture) {
     );
     assert_eq!(changes(&g, juliet, last).await, []);
     assert_eq!(roster.since(juliet, last + 1).await.unwrap(), RosterSince::Whole);
-    // The contact is added again.
+    // Re-add the removed contact.
     roster.upsert(juliet, item("b@x"), MAX).await.unwrap();
     assert_eq!(
         changes(&g, juliet, last).await,
@@ -184,10 +184,10 @@ async fn a_refused_change_leaves_no_trace(g: Fixture) {
     );
     // A panic in the closure rolls the transaction back.
     let panicking = roster.clone();
-    let panicked = tokio::spawn(async move { panicking.edit(juliet, "a@x", 1, |_| panic!("on purpose")).await }).await;
+    let panicked = tokio::spawn(async move { panicking.edit(juliet, "a@x", 1, |_| panic!("deliberate panic")).await }).await;
     assert!(panicked.is_err());
     assert_eq!(roster.load(juliet).await.unwrap(), before);
-    // Items of a full roster can still be changed.
+    // Existing items can still be updated when the roster is full.
     roster
         .upsert(
             juliet,
@@ -220,15 +220,15 @@ async fn the_size_of_a_roster_is_limited(g: Fixture) {
         roster.edit(juliet, &jid, quota, |_| RosterEdit::Put(item)).await
     };
     let is_refused = |result| matches!(result, Err(StorageError::TooLarge { limit: 84, .. }));
-    // 3 bytes of the address, 8 of the name, 7 of the groups with a separator, and 64 for the second group.
+    // This costs 3 bytes for the JID, 8 for the name, 7 for the group names and separator, and 64 for the second group.
     put(named("a@x", "🌹🌹", &["one", "two"])).await.unwrap();
     assert!(is_refused(put(item("b@x")).await));
     assert!(is_refused(put(named("a@x", "🌹🌹", &["one", "two", "33"])).await));
     assert!(
         is_refused(put(named("a@x", "", &["1", "2", "3"])).await),
-        "less text, but more groups"
+        "extra groups should count even when the text is shorter"
     );
-    // Requests from strangers do not count. The number of items still does.
+    // Requests from strangers count toward the item limit but not the byte limit.
     let stranger = |jid| RosterItem {
         pending_in: Some(vec![b'x'; 100]),
         listed: false,

@@ -1,4 +1,4 @@
-//! Databases that other programs have made or changed.
+//! Schema checks and migrations on databases created or modified by other Hearth versions or other software.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ on_every_database!(
     the_tables_of_another_program_are_left_alone,
 );
 
-/// Why the database cannot be opened. A check must give the same reason as a start.
+/// Returns the schema error that prevents the database from opening, asserting that `inspect` and `open` agree on it.
 async fn refusal(g: &Fixture) -> SchemaError {
     let options = Options::new(g.database.url());
     match (Storage::inspect(&options).await, Storage::open(&options).await.err()) {
@@ -30,14 +30,14 @@ async fn run(g: &Fixture, statements: &str) {
     g.database.execute(statements).await.unwrap();
 }
 
-/// Replaces the database by one that has only the first migration, as all from before the checksums have.
+/// Swaps in a database with only the first migration applied, like every database that predates migration checksums.
 async fn with_first_tables(mut g: Fixture) -> Fixture {
     let database = fresh(g.kind).await.unwrap();
     let first = SnapshotInfo {
         schema_version: 1,
         last_ids: BTreeMap::new(),
     };
-    // A restore makes the tables of its backup before anything else.
+    // A restore starts by creating the schema at the backup's version.
     drop(
         Restore::begin(&Options::new(database.url()), &first, false)
             .await
@@ -83,7 +83,7 @@ async fn a_database_of_a_development_version_is_refused(g: Fixture) {
     let edited_in_place = "DROP TABLE schema_checksums; ALTER TABLE cluster_node DROP COLUMN slow_cause";
     run(&g, edited_in_place).await;
     assert_eq!(refusal(&g).await, unreleased("cluster_node"));
-    // Twelve migrations were once merged into the first one.
+    // Twelve early migrations were later squashed into the first.
     run(&g, "INSERT INTO schema_versions VALUES (12, 0)").await;
     assert_eq!(refusal(&g).await, unreleased("schema_versions"));
 }
@@ -95,7 +95,10 @@ async fn the_tables_of_another_program_are_left_alone(g: Fixture) {
     assert_eq!(refusal(&g).await, SchemaError::Foreign { table });
 }
 
-/// A backup reads a table that the second migration changes. `waiting` has a row while the migration waits for it.
+/// Checks that a migration blocked by a backup does not in turn block queries from running nodes.
+///
+/// The backup reads a table that the second migration alters. The `waiting` query returns a row while the migration is
+/// blocked.
 async fn a_migration_gives_way_to_running_servers_while_a_backup_reads<C>(kind: Kind, waiting: &'static str)
 where
     C: Connection,
@@ -112,7 +115,7 @@ where
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let answer = tokio::time::timeout(Duration::from_secs(120), server.execute(READ)).await;
-        answer.expect("the query waits for the end of the backup").unwrap();
+        answer.expect("query should not have to wait for the backup to finish").unwrap();
         backup.execute("COMMIT").await.unwrap();
     };
     tokio::join!(g.open_again(|_| {}), others);

@@ -1,4 +1,4 @@
-//! Second factors of administrators, and logins that wait for a code.
+//! Two-factor authentication (2FA) for administrators, including logins that are awaiting a code.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ async fn a_secret_is_used_only_after_its_confirmation(g: Fixture) {
         it.begin(a, b"second").await.unwrap(),
         "an unconfirmed secret can be replaced"
     );
-    assert!(!it.use_step(a, 5).await.unwrap(), "an unconfirmed secret is not used");
+    assert!(!it.use_step(a, 5).await.unwrap(), "an unconfirmed secret should not be usable");
     assert!(!it.replace_recovery(a, &[[1; 32]]).await.unwrap());
     assert!(!it.confirm(a, b"first", 5, &[]).await.unwrap());
     assert!(it.confirm(a, b"second", 5, &[[1; 32], [2; 32]]).await.unwrap());
@@ -46,7 +46,7 @@ async fn a_secret_is_used_only_after_its_confirmation(g: Fixture) {
     assert!(it.remove(a).await.unwrap() && !it.remove(a).await.unwrap());
     assert!(
         !it.use_recovery(a, &[1; 32]).await.unwrap(),
-        "the recovery codes are deleted too"
+        "the recovery codes should also be deleted"
     );
 }
 
@@ -57,10 +57,10 @@ async fn a_time_step_is_accepted_once_and_no_earlier_one(g: Fixture) {
     it.confirm(a, b"x", 10, &[]).await.unwrap();
     assert!(
         !it.use_step(a, 10).await.unwrap(),
-        "the step of the confirmation is used up"
+        "confirmation should consume its time step"
     );
     let (one, other) = tokio::join!(it.use_step(a, 12), it.use_step(a, 12));
-    assert!(one.unwrap() != other.unwrap(), "one of two concurrent uses succeeds");
+    assert!(one.unwrap() != other.unwrap(), "exactly one concurrent use should succeed");
     assert!(!it.use_step(a, 11).await.unwrap());
     assert!(it.use_step(a, 13).await.unwrap());
 }
@@ -88,8 +88,8 @@ async fn attempts_are_rate_limited(g: Fixture) {
     }
     assert!(!it.attempt(a).await.unwrap());
     g.time.pass(SecondFactors::WAIT_TIME);
-    assert!(it.attempt(a).await.unwrap(), "one attempt after the wait");
-    assert!(!it.attempt(a).await.unwrap(), "only one attempt");
+    assert!(it.attempt(a).await.unwrap(), "one attempt should be allowed after the wait");
+    assert!(!it.attempt(a).await.unwrap(), "a second attempt should be denied");
     g.time.pass(SecondFactors::WAIT_TIME);
     assert!(it.attempt(a).await.unwrap());
     assert!(it.use_step(a, 20).await.unwrap());
@@ -123,7 +123,7 @@ async fn a_login_waiting_for_a_code_is_no_login(g: Fixture) {
     it.grant(b, Role::Owner, "x").await.unwrap();
     assert!(
         sessions.find_waiting(&[2; 32]).await.unwrap().is_none(),
-        "the pending login ended with the role"
+        "revoking the role should cancel the pending login"
     );
     sessions
         .wait(&[3; 32], login(&g.storage, a).await, "127.0.0.1")

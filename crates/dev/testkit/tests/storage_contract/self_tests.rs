@@ -1,4 +1,4 @@
-//! Results and files of the self-test.
+//! Self-test results and uploads.
 
 use storage::{AccountId, FileFilter, FilePlace, NewFile};
 

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use storage::{Credentials, ForeignDatabase, Options, RosterItem, Storage};
 use testkit::databases::{Durability, Kind, Server, Session};
 
-/// A private server, and the options of a user who has privileges only on one database.
+/// Starts a private server and returns it with connection options for a user who can access only `database`.
 fn start_mysql(database: &str) -> (Server, Options) {
     let server = Server::start(Kind::Mysql, Durability::Relaxed).unwrap();
     let setup = format!(
@@ -53,7 +53,7 @@ async fn write_and_read(options: &Options, other_node: &Storage, user: &str) -> 
     let storage = Storage::open(options).await?;
     let host = storage.hosts().seed(&["capulet.example"]).await?[0].id;
     let account = storage.accounts().create(host, user, &Credentials::default()).await?;
-    let account = account.context("the account exists")?;
+    let account = account.context("account already exists")?;
 
     for (jid, name) in [("paris@verona.example", ""), ("romeo@montague.example", "你好😀")] {
         let item = RosterItem {
@@ -66,7 +66,7 @@ async fn write_and_read(options: &Options, other_node: &Storage, user: &str) -> 
     }
     let (items, _) = storage.roster().load(account).await?;
     let names: Vec<_> = items.iter().map(|item| item.name.as_str()).collect();
-    ensure!(names == ["", "你好😀"], "the roster has {names:?}");
+    ensure!(names == ["", "你好😀"], "unexpected roster names: {names:?}");
 
     storage.vcards().set(account, b"<vCard/>", 99).await?;
     // This write relies on autocommit.
@@ -145,7 +145,7 @@ async fn expect_rejection(options: &Options, fix: &str) {
         Storage::inspect(options).await.err(),
         Storage::open(options).await.err(),
     ] {
-        let error = error.unwrap_or_else(|| panic!("accepted without {fix}"));
+        let error = error.unwrap_or_else(|| panic!("expected an error that suggests {fix}"));
         assert!(!error.is_transient() && error.to_string().contains(fix), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Sessions that outlive their server, and the room messages that are kept for their devices.
+//! Hibernated sessions, which outlive their node, and the room messages queued for their devices.
 
 use storage::{AccountId, Cutoff, LogId, PushDevice, SleepChange, SleepingSession, WakeProgress};
 

@@ -1,4 +1,4 @@
-//! Accounts and groups of sources, device passwords, single sign-on, and logins at the page for users.
+//! Accounts and groups from authentication backends, device passwords, SSO and account portal sessions.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Fixture {
         self.storage.accounts().add_many(&[new]).await.unwrap()[0].unwrap()
     }
 
-    /// Gives a new account all kinds of access.
+    /// Gives a new account a token, a portal session, a device password and a push registration.
     async fn give_access(&self, id: AccountId) {
         let token = NewToken {
             mechanism: "HT-SHA-256-EXPR".to_owned(),
@@ -81,7 +81,7 @@ impl Fixture {
             .unwrap();
     }
 
-    /// The kinds of access that an account still has.
+    /// Returns the kinds of access that an account still has, separated by spaces.
     async fn access(&self, id: AccountId) -> String {
         let (storage, hash) = (&self.storage, id.get().to_be_bytes());
         let kinds = [
@@ -383,7 +383,7 @@ async fn user_sessions_are_limited_and_end(g: Fixture) {
 
 async fn comparisons_keep_their_requests_and_reports(g: Fixture) {
     let accounts = g.storage.accounts();
-    // More than a BLOB of MySQL holds.
+    // Larger than a MySQL `BLOB` can hold.
     let report = vec![0xff; 100_000];
     accounts.report_comparison(g.host, "shop", b"first").await.unwrap();
     for source in ["shop", "staff", "staff", "web"] {

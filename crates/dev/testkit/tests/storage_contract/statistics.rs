@@ -1,4 +1,4 @@
-//! Use of hosts on each day.
+//! Daily usage statistics per host.
 
 use storage::{Cutoff, DayStatistics};
 

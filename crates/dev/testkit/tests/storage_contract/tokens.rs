@@ -1,4 +1,4 @@
-//! Client tokens (XEP-0484).
+//! FAST authentication tokens (XEP-0484).
 
 use storage::{AccountId, Credentials, NewToken, StorageError, Token, Tokens};
 
@@ -46,7 +46,7 @@ async fn a_token_replaces_all_but_the_one_in_use(g: Fixture) {
         .await
         .unwrap();
     assert_eq!(secrets(&g, juliet, "phone").await, [3, 1]);
-    // The client uses the third token.
+    // Using the third token invalidates the first.
     let third = tokens.find(juliet, "phone").await.unwrap()[0].id;
     tokens.confirm(juliet, "phone", third).await.unwrap();
     assert_eq!(secrets(&g, juliet, "phone").await, [3]);
@@ -116,7 +116,7 @@ async fn tokens_of_a_client_or_of_all_are_revoked(g: Fixture) {
     let accounts = g.storage.accounts();
     assert!(accounts.change_credentials(juliet, &another_password).await.unwrap());
     assert_eq!(secrets(&g, juliet, "laptop").await, [0; 0]);
-    // From a login with the old password.
+    // A login that used the old password cannot obtain a new token.
     let late = tokens.issue(juliet, "laptop", &token(2, i64::MAX), None).await;
     assert!(!late.unwrap());
     assert_eq!(secrets(&g, juliet, "laptop").await, [0; 0]);

@@ -1,4 +1,4 @@
-//! Traces of messages.
+//! Delivery trace storage, retention and erasure.
 
 use storage::{Credentials, Cutoff, LogId, TraceBlock, TraceNote, TraceNoteKind, trace_hash};
 

@@ -6,8 +6,9 @@ use testkit::databases::Kind;
 
 use crate::Fixture;
 
-/// More messages than one transaction writes.
+/// Enough messages to need more than one write transaction.
 const MANY: usize = 2_100;
+/// The sender whose messages the trigger rejects.
 const UNWANTED: &str = "tybalt@capulet.example";
 
 #[tokio::test]
@@ -31,7 +32,7 @@ async fn closing_retries_after_a_deadlock_on_mysql() {
     expect_written_on_close(Kind::Mysql, &[undo]).await;
 }
 
-/// Closing must retry after a deadlock. Only with an unavailable database does it give up after one attempt.
+/// Checks that `close` retries after a deadlock. It may give up after one attempt only if the database is unavailable.
 async fn expect_written_on_close(kind: Kind, undo: &[&str]) {
     let g = Fixture::new(kind).await;
     let juliet = g.account("juliet").await;
@@ -82,7 +83,7 @@ async fn expect_error_on_close(kind: Kind, refuse: String) {
     let closed = server.close().await;
     assert!(matches!(closed, Err(StorageError::Unavailable(_))), "{closed:?}");
     lost.await.unwrap_err();
-    // Of the two transactions, only the second one succeeded.
+    // Only the second of the two transactions succeeded.
     let mut written = 0;
     for other in others {
         written += usize::from(other.await.is_ok());

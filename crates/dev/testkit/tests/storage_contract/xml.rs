@@ -1,4 +1,4 @@
-//! vCards, private XML and block lists.
+//! vCards, user search, private XML storage and per-user blocklists.
 
 use storage::{ListQuota, PersonNames, PersonQuery, StorageError, WithoutVcard};
 
@@ -154,7 +154,7 @@ async fn the_total_size_of_private_xml_is_limited(g: Fixture) {
         private.set(juliet, "c", "n", b"1", 10).await,
         Err(StorageError::TooLarge { limit: 10, .. })
     ));
-    // A replacement does not count twice.
+    // Replacing an element frees the old value's quota.
     private.set(juliet, "a", "n", b"54321", 10).await.unwrap();
     assert_eq!(private.get(juliet, "c", "n").await.unwrap(), None);
     assert_eq!(private.get(juliet, "a", "n").await.unwrap().unwrap(), b"54321");
@@ -170,7 +170,7 @@ async fn several_private_elements_are_stored_together_or_not_at_all(g: Fixture) 
     ));
     assert!(private.all(juliet).await.unwrap().is_empty());
     private.set_all(juliet, &elements, 5).await.unwrap();
-    // The last one of the same name counts.
+    // If a name appears twice, the last element wins.
     assert_eq!(private.get(juliet, "a", "n").await.unwrap().unwrap(), b"333");
     assert_eq!(private.get(juliet, "b", "n").await.unwrap().unwrap(), b"22");
 }
@@ -230,7 +230,7 @@ async fn the_size_of_a_block_list_is_limited(g: Fixture) {
     assert_eq!(blocking.list(juliet).await.unwrap(), ["a", "b"]);
     blocking.add(juliet, &["b", "c"], 3).await.unwrap();
     assert_eq!(blocking.list(juliet).await.unwrap(), ["a", "b", "c"]);
-    // A quota in bytes counts all addresses, also beyond ASCII.
+    // The byte quota counts the UTF-8 length of all JIDs combined.
     let quota = ListQuota { items: 9, bytes: 6 };
     let refused = blocking.add(juliet, &["🗡"], quota).await;
     assert!(

@@ -22,7 +22,7 @@ async fn id(fixture: &Fixture, local: &str) -> AccountId {
     fixture.storage.accounts().find(host, local).await.unwrap().unwrap().id
 }
 
-/// An account with data of every kind.
+/// Creates Juliet's account and populates it with every kind of data.
 async fn juliet(fixture: &Fixture) -> AccountId {
     fixture.add("juliet@one.example").await;
     let id = id(fixture, "juliet").await;
@@ -73,7 +73,7 @@ async fn juliet(fixture: &Fixture) -> AccountId {
     id
 }
 
-/// A node with settings, two items, a second publisher and a subscriber.
+/// Creates a PubSub node with a custom configuration, two items, a second publisher and a subscriber.
 async fn publish_news(fixture: &Fixture, id: AccountId) {
     let owner = NodeOwner {
         jid: "juliet@one.example".to_owned(),
@@ -106,7 +106,7 @@ async fn publish_news(fixture: &Fixture, id: AccountId) {
     change.commit().await.unwrap();
 }
 
-/// More archived messages than are read from the database at a time.
+/// Archives enough messages to span more than one database page.
 async fn archive(fixture: &Fixture, account: AccountId) {
     let log = fixture.storage.log();
     for number in 0..150 {
@@ -120,7 +120,7 @@ async fn archive(fixture: &Fixture, account: AccountId) {
             is_delivered: true,
             ..StoredMessage::received(account, log.next_id(), "romeo@montague.example", stanza)
         };
-        // The last one is in the database when the log is read.
+        // No need to await the write, because reading the log flushes it first.
         drop(log.append(row).unwrap());
     }
 }
@@ -154,6 +154,7 @@ async fn portable_export_and_import_keep_all_account_data() {
         .await
         .unwrap();
     assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
+
     let (old, new) = (id(&from, "juliet").await, id(&to, "juliet").await);
     let roster = async |fixture: &Fixture, id| fixture.storage.roster().load(id).await.unwrap().0;
     let normal = |items: Vec<RosterItem>| -> Vec<RosterItem> {
@@ -168,13 +169,15 @@ async fn portable_export_and_import_keep_all_account_data() {
     assert_eq!(credentials(&to, new).await, credentials(&from, old).await);
     let blocked = async |fixture: &Fixture, id| fixture.storage.blocking().list(id).await.unwrap();
     assert_eq!(blocked(&to, new).await, blocked(&from, old).await);
+
     let host = to.storage.hosts().find("one.example").await.unwrap().unwrap();
     let query = storage::PersonQuery {
         names: ["juliet", "", "", ""].map(str::to_owned),
         ..storage::PersonQuery::default()
     };
     let found = to.storage.vcards().search(host, &query, None, 10).await.unwrap();
-    assert_eq!(found.len(), 1, "searches find the imported account");
+    assert_eq!(found.len(), 1, "user search should find the imported account");
+
     let waiting = to
         .call(
             &local(),
@@ -201,6 +204,7 @@ async fn portable_export_and_import_keep_all_account_data() {
         assert!(document.contains(part), "{part} is not in {document}");
     }
     assert_eq!(document.matches("<result ").count(), 150);
+
     // The second export is identical to the first.
     let again = to.document("juliet@one.example").await;
     assert_eq!(again, document);
@@ -217,7 +221,7 @@ async fn portable_export_and_import_keep_all_account_data() {
     assert_eq!(
         (twice.created, twice.existing),
         (0, 1),
-        "existing accounts do not change"
+        "existing accounts should be left unchanged"
     );
 }
 
@@ -241,7 +245,7 @@ async fn an_interrupted_import_is_completed_by_the_next_one() {
             .unwrap();
         (imported.created, imported.existing)
     };
-    // The state right after the account was created.
+    // Simulate an interruption right after the account was created.
     assert_eq!(import(true).await, (1, 0));
     let account = id(&to, "juliet").await;
     let mark = to
@@ -269,12 +273,12 @@ async fn an_interrupted_import_is_completed_by_the_next_one() {
             .lock,
             None
         );
-        assert_eq!(to.document(address).await, document, "complete");
-        // The state right before the last step.
+        assert_eq!(to.document(address).await, document, "the import should be complete");
+        // Simulate an interruption just before the last step, which removes the lock.
         to.call(&local(), lock_of(address, &mark)).await.unwrap();
     }
-    assert_eq!(id(&to, "juliet").await, account, "the account is not replaced");
-    // An administrator lets the user log in without the rest.
+    assert_eq!(id(&to, "juliet").await, account, "the account should not be recreated");
+    // Once an administrator unlocks the account, the import is no longer resumed.
     to.call(
         &local(),
         UnlockAccount {
@@ -286,7 +290,7 @@ async fn an_interrupted_import_is_completed_by_the_next_one() {
     assert_eq!(import(false).await, (0, 1));
 }
 
-/// Addresses of accounts with the notes about data that was left out.
+/// Returns the JID and description of each omission.
 fn notes(left_out: &[OmittedData]) -> Vec<(&str, String)> {
     left_out
         .iter()
@@ -350,7 +354,7 @@ async fn portable_import_leaves_out_what_is_unknown_or_not_valid() {
 #[tokio::test]
 async fn a_part_that_cannot_be_stored_is_left_out() {
     let fixture = fixture().await;
-    // The name of the second private element is longer than the database allows.
+    // The first private element's namespace is longer than the database allows.
     let long = "x".repeat(1_020);
     let xml = format!(
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'><user name='a' password='x'>\
@@ -442,6 +446,7 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
         .await
         .unwrap();
     assert_eq!((rest.messages.len(), rest.next), (1, None));
+
     let number: i64 = rest.messages[0].id.parse().unwrap();
     let read = fixture
         .call(
@@ -466,6 +471,7 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
             .await;
         assert!(matches!(none, Err(OpsError::NoMessage)), "{wrong}: {none:?}");
     }
+
     let host_admin = of_one();
     fixture
         .call(
@@ -624,7 +630,7 @@ async fn account_changes_use_the_same_requests_as_clients() {
         )
         .await
         .unwrap();
-    // An empty list of addresses would mean all addresses.
+    // Invalid JIDs must be rejected, because an empty `<unblock/>` would unblock everyone.
     for invalid in ["", " ", "@@"] {
         assert!(
             fixture
@@ -651,7 +657,7 @@ async fn account_changes_use_the_same_requests_as_clients() {
     assert_eq!(changed, expected);
 }
 
-/// Other servers accept such addresses, and rules change.
+/// Such JIDs can be in the database because other servers accept them and validation rules change.
 #[tokio::test]
 async fn listed_addresses_that_the_present_rules_refuse_can_be_removed() {
     let fixture = fixture().await;
@@ -774,7 +780,7 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
         )
         .await
         .unwrap();
-    // The audit log has normalised addresses, whatever was typed.
+    // The audit log stores normalized JIDs, regardless of how they were typed.
     fixture
         .call(&actor, AddMembers::of_lines(host, "staff", " Juliet "))
         .await
@@ -836,6 +842,7 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
         )
         .await
         .unwrap();
+
     let page = ListAuditLog {
         page: Page::first(100),
         ..ListAuditLog::default()
@@ -863,6 +870,6 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
     assert_eq!(
         of_juliet,
         ["account.delete", "account.add"],
-        "entries about the account itself stay"
+        "entries that target the account itself should remain"
     );
 }

@@ -359,7 +359,7 @@ async fn accounts_are_found_on_all_hosts_that_the_actor_may_see() {
 #[tokio::test]
 async fn found_accounts_are_sorted_and_paged() {
     let fixture = fixture().await;
-    // The fake has a session of a@one.example.
+    // `FakeSessions` reports a@one.example as online.
     for name in ["b", "c", "a"] {
         fixture.add(&format!("{name}@one.example")).await;
     }

@@ -1,4 +1,4 @@
-//! The entry point × barrier matrix.
+//! Tests every combination of login entry point and admission barrier.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -35,11 +35,12 @@ use crate::{
     local, lock_of, password,
 };
 
-/// Where cookies are issued. They are then used from [`FROM`].
+/// The IP address that cookies are issued to. The probes then present them from [`FROM`].
 const OFFICE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
-/// HTTP clients, and XMPP clients on real sockets.
+/// Source IP addresses of the HTTP clients and of the XMPP clients, which use real sockets.
 const CLIENTS: [IpAddr; 2] = [FROM, IpAddr::V4(Ipv4Addr::LOCALHOST)];
 
+/// Returns whether `barrier` is expected to block `entry`.
 fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
     use EntryPoint::*;
 
@@ -83,10 +84,11 @@ async fn every_entry_point_enforces_exactly_its_barriers() {
         let mut accounts = Vec::new();
         let mut probes = Vec::new();
         for &entry in EntryPoint::ALL {
-            // The control has its own account: links work once, and a login exempts its account from the lockout.
+            // The control uses a separate account, because links are single-use and a successful login exempts its
+            // account from the lockout.
             let control = world.prepare(entry, world.account().await).await;
             if !control.await {
-                wrong.push(format!("{entry:?} × {barrier:?}: the control was refused"));
+                wrong.push(format!("{entry:?} × {barrier:?}: the control was rejected"));
             }
             let account = world.account().await;
             probes.push((entry, world.prepare(entry, account.clone()).await));
@@ -114,13 +116,13 @@ async fn stream_resumption_enforces_the_barriers_of_a_login() {
         for is_inline in [false, true] {
             let control = world.prepare_resumption(&jid, "control", is_inline).await;
             if !control.await {
-                wrong.push(format!("inline = {is_inline} × {barrier:?}: the control was refused"));
+                wrong.push(format!("inline = {is_inline} × {barrier:?}: the control was rejected"));
             }
             probes.push((is_inline, world.prepare_resumption(&jid, "probe", is_inline).await));
         }
 
         let _pending = world.raise(barrier, &[jid]).await;
-        // The account has logged in from this address, which exempts it from the lockout.
+        // The account has already logged in from this IP address, which exempts it from the lockout.
         let is_refused = barrier != Barrier::Lockout && must_refuse(EntryPoint::Xmpp, barrier);
         for (is_inline, probe) in probes {
             if probe.await == is_refused {
@@ -456,7 +458,8 @@ impl World {
             .is_ok()
     }
 
-    /// Raises a barrier against all clients. Returns the pending requests that exhaust the address budget.
+    /// Raises a barrier against all clients. Returns the pending requests that exhaust the per-IP budget, which the
+    /// caller must keep alive.
     async fn raise(&self, barrier: Barrier, accounts: &[Jid]) -> Vec<Arrival> {
         let services = self.portal.services();
         let authenticator = &services.authenticator;
@@ -488,7 +491,7 @@ impl World {
                     services.call(&local(), lock_of(jid.as_str(), &FOR_GOOD)).await.unwrap();
                 }
             }
-            // Only admission is told, so that revocation cannot hide a missing check.
+            // Update only the authenticator, so that revocation cannot mask a missing admission check.
             Barrier::DisabledHost => {
                 let mut hosts = services.storage.hosts().list().await.unwrap();
                 hosts[0].disabled_at = Some(services.storage.now());
@@ -516,7 +519,7 @@ fn last_segment(url: &str) -> String {
     url.rsplit('/').next().unwrap().to_owned()
 }
 
-/// A rule or a hook that refuses every login. The console tests use real ones.
+/// A fake rule or hook that rejects every login. The console tests use real ones.
 struct RefuseLogins(Barrier);
 
 #[router::async_trait]

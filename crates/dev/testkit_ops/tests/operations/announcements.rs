@@ -1,4 +1,4 @@
-//! Announcements, inspections, logs and pages of sessions.
+//! Announcements, session inspection, log access and session list pagination.
 
 use ops::{
     server::{LEVEL_MINUTES_MAX, LogFilter, LogLevel, ReadLog, SetLogLevel},
@@ -18,7 +18,7 @@ use crate::{
     reader,
 };
 
-/// Action, object, new value and outcome of all audit entries.
+/// Returns the operation, target, new value and outcome of each audit entry, oldest first.
 async fn operations(fixture: &ClusterFixture) -> Vec<[String; 4]> {
     let rows = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev().map(|row| {
@@ -89,7 +89,7 @@ async fn audit_log_has_the_number_of_sessions_an_announcement_reached() {
         .unwrap();
     assert_eq!((reached.sessions, reached.silent.len()), (5, 1));
     let listed = fixture.live.announced.lock().unwrap().clone();
-    assert_eq!(listed[0].0, Some(2), "the others were asked, too");
+    assert_eq!(listed[0].0, Some(2), "the announcement should go only to node 2");
     let expected = [
         "session.announce",
         "server 2",
@@ -144,7 +144,7 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
             "{actor}"
         );
     }
-    assert!(fixture.live.inspected.lock().unwrap().is_empty(), "no server was asked");
+    assert!(fixture.live.inspected.lock().unwrap().is_empty(), "no node should have been contacted");
 
     let missing = fixture
         .call(
@@ -183,6 +183,7 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
         .call(&local(), EndInspection { jid: there.to_owned() })
         .await
         .unwrap();
+
     let commands: Vec<_> = fixture
         .live
         .inspected
@@ -204,6 +205,7 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
             InspectionCommand::Close
         ]
     );
+
     let operations = operations(&fixture).await;
     let [.., begin, end] = &operations[..] else {
         panic!("{operations:?}")
@@ -260,6 +262,7 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
         silent.to_string(),
         "server 2 does not answer: it did not answer in time"
     );
+
     for (actor, target, minutes) in [
         (of_one(), "c2s", 5),
         (reader(), "c2s", 5),
@@ -281,7 +284,8 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
             .await;
         assert!(switched.is_err(), "{actor} {target} {minutes}");
     }
-    assert!(fixture.live.switched.lock().unwrap().is_empty(), "no server was asked");
+    assert!(fixture.live.switched.lock().unwrap().is_empty(), "no node should have been contacted");
+
     let debug = Some(LogLevel::Debug);
     fixture
         .call(
@@ -324,7 +328,7 @@ fn session_pages_continue_in_every_sort_order() {
                 assert_eq!(
                     last.status,
                     Some(format!("{} is here", last.jid)),
-                    "the presence details are included"
+                    "presence details should be included"
                 );
                 filter.after_place = filter.place(last);
                 filter.after.clone_from(&last.jid);

@@ -9,7 +9,7 @@ use crate::{Fixture, fixture, local, permissions::of_one};
 
 const JULIET: &str = "juliet@one.example";
 
-/// Juliet's archive, with these messages.
+/// Creates Juliet's account and archives `messages`, each given as `(other party, direction, body)`.
 async fn archive(fixture: &Fixture, messages: &[(&str, LogDirection, &str)]) -> AccountId {
     fixture.add(JULIET).await;
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
@@ -84,6 +84,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
         )
         .await;
     assert!(matches!(wrong, Err(OpsError::Field(_))), "{wrong:?}");
+
     let entries = fixture
         .storage
         .audit()
@@ -94,7 +95,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
         .iter()
         .filter(|entry| entry.details.operation == "account.archive.search")
         .collect();
-    assert_eq!(searches.len(), 6, "each search is recorded");
+    assert_eq!(searches.len(), 6, "every search should be audited");
     let records_text = searches.iter().any(|entry| {
         entry
             .details
@@ -102,7 +103,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
             .as_deref()
             .is_some_and(|after| after.contains("GOOD"))
     });
-    assert!(!records_text, "the text may be private");
+    assert!(!records_text, "search terms may be private and must not be audited");
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! Backups: who may make them, those that the servers keep, the restore of one account or room, and the way of uploaded
-//! files to another kind of database.
+//! Backup permissions, stored backups, restoring a single account or room, and migrating uploaded files to a different
+//! database type.
 
 use std::{collections::BTreeMap, io::Write, sync::Arc};
 
@@ -74,7 +74,7 @@ async fn world() -> World {
 }
 
 impl World {
-    /// Uploads a file to the directory.
+    /// Stores an upload owned by `a@one.example` in the upload directory.
     async fn upload(&self, id: &str, content: &[u8]) {
         let host = self.fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
         let owner = self.fixture.storage.accounts().find(host, "a").await.unwrap().unwrap();
@@ -119,7 +119,7 @@ impl World {
 }
 
 impl World {
-    /// Waits until no server works on a backup.
+    /// Polls `backup` until no node is working on it.
     async fn ended(&self, mut backup: Backup) -> Backup {
         while backup.is_busy {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -208,7 +208,7 @@ impl World {
 
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(5);
 
-/// The summary and the notes of a restore.
+/// Joins a restore's summary, notes and failure into one string.
 fn report(restore: &Restore) -> String {
     let texts = restore.summary.iter().chain(&restore.notes).chain(&restore.failure);
     texts.map(ToString::to_string).collect::<Vec<_>>().join(" | ")
@@ -238,7 +238,8 @@ async fn a_backup_is_good_only_while_it_can_be_read_back() {
 
     let aside = world.data_dir.path().join("aside");
     std::fs::rename(path(&first), &aside).unwrap();
-    // It may be on a server that is down. Only the job of the server that has made it knows that it is gone.
+    // A missing file could be on a node that is down, so only the job on the node that created it can mark it as
+    // damaged.
     assert_eq!(check(&first).await, BackupState::Good);
     world.run_job().await;
     assert_eq!(world.states().await, [BackupState::Damaged; 2]);
@@ -308,7 +309,7 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
         .unwrap()
         .unwrap();
     let retracted = world.archive(a.into(), "secret").await;
-    // More than one page.
+    // Enough messages to span several pages.
     for _ in 0..250 {
         world.archive(a.into(), "hers").await;
     }
@@ -353,7 +354,7 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
     world.fixture.add("a@one.example").await;
     assert!(report(&world.restore("a@one.example", true).await).contains("messages: 251"));
     let namesake = storage.groups().of_account(world.id("a").await).await.unwrap();
-    assert!(namesake.is_empty(), "somebody else may have the address now");
+    assert!(namesake.is_empty(), "the JID may now belong to a different user");
 }
 
 #[tokio::test]

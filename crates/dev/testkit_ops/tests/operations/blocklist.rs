@@ -1,4 +1,4 @@
-//! The block list of the server, and shared lists.
+//! The server-wide blocklist and shared blocklists.
 
 use std::sync::Arc;
 use testkit_ops::{Parts, list_definition};
@@ -22,7 +22,7 @@ use crate::{administrator, local, reader, remote_servers::FakeServers};
 
 const PROPERTY: &str = "s2s.blocked";
 
-/// The operations, as a running server has them or as a command without one does.
+/// Builds the services for a running server or, if `is_running` is false, for a command without one.
 fn open(harness: &Harness, is_running: bool) -> (Services, Arc<FakeServers>) {
     let servers = Arc::new(FakeServers::default());
     let parts = Parts {
@@ -89,7 +89,7 @@ async fn a_block_holds_at_once_closes_connections_and_says_what_it_removed() {
     assert_eq!(
         *servers.closed.lock().unwrap(),
         ["bücher.example"],
-        "others at Verona stay connected"
+        "blocking one JID should not disconnect its domain"
     );
 
     fixture

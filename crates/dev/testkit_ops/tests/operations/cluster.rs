@@ -23,7 +23,7 @@ use testkit::databases::{self, TestDatabase};
 
 use crate::{local, permissions};
 
-/// Servers that share a database, and the operations of one of them.
+/// One node's services, backed by a real database and a fake cluster.
 pub(crate) struct ClusterFixture {
     base: crate::Fixture,
     pub(crate) live: Arc<FakeCluster>,
@@ -59,12 +59,12 @@ impl Deref for ClusterFixture {
 }
 
 impl ClusterFixture {
-    /// Sets the states that the server reports, one for each query; the last one stays.
+    /// Scripts the states that the node reports, one per query. The last one repeats.
     pub(crate) fn set_states(&self, states: impl IntoIterator<Item = LocalClusterState>) {
         *self.live.here.lock().unwrap() = states.into_iter().collect();
     }
 
-    /// The reason why switching has not finished at once.
+    /// Enables or disables clustering with a zero timeout, and returns the reason the change is still pending.
     async fn pending(&self, enabled: bool) -> String {
         let clustering = self.clustering.clone().with_timeout(Duration::ZERO);
         let services = Services {
@@ -75,7 +75,7 @@ impl ClusterFixture {
         status.pending.unwrap().to_string()
     }
 
-    /// Error from setting the property directly.
+    /// Tries to set `cluster.enabled` directly and returns the error message.
     async fn set(&self, place: ValueScope, value: &str) -> String {
         let set = self
             .call(
@@ -130,11 +130,11 @@ async fn clustering_on_sqlite_is_refused_with_the_reason() {
     assert_eq!(
         fixture.set(ValueScope::Cluster, "true").await,
         refused,
-        "same error for the property itself"
+        "setting the property should give the same error"
     );
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
     assert_eq!(
-        (status.can_enable, status.reason.map(|why| why.to_string())),
+        (status.can_enable, status.reason.map(|reason| reason.to_string())),
         (false, Some(refused))
     );
     assert_eq!((status.enabled, status.database.as_str()), (false, "sqlite"));
@@ -198,7 +198,7 @@ async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
         failed,
         "clustering is on, but this server has not joined the cluster within 0 s: no port is free in 5701-5800"
     );
-    assert!(fixture.is_on().await, "the others may have joined");
+    assert!(fixture.is_on().await, "clustering should stay enabled, since other nodes may have joined");
 
     for node_status in [NodeStatus::Member, NodeStatus::Fenced, NodeStatus::Draining] {
         fixture.set_states([local_state(node_status)]);
@@ -227,7 +227,7 @@ async fn pinned_clustering_cannot_be_enabled() {
     assert_eq!(refused, "cluster.enabled is pinned by hearth.toml:7: change it there");
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
     assert_eq!(
-        (status.can_enable, status.reason.map(|why| why.to_string())),
+        (status.can_enable, status.reason.map(|reason| reason.to_string())),
         (false, Some(refused))
     );
     assert_eq!(fixture.changes().await, 0);
@@ -291,7 +291,7 @@ async fn node_list_combines_database_and_cluster_state() {
     let mut nodes = fixture.call(&local(), ListNodes {}).await.unwrap().nodes;
     assert!(nodes.iter().all(|node| node.silent_secs <= node.up_secs), "{nodes:?}");
     for node in &mut nodes {
-        // These depend on the time.
+        // Zero the time-dependent fields.
         (node.up_secs, node.silent_secs) = (0, 0);
     }
     let node = |id, key: &str, name: &str, state| Node {
@@ -407,7 +407,7 @@ async fn drain_needs_an_unambiguous_server() {
     );
     let drained = fixture.live.drained.lock().unwrap().clone();
     let stopped = [2, 2, 1, 4].map(|node| (node, AfterDrain::Stop));
-    assert_eq!(drained[..4], stopped, "a number comes before a name");
+    assert_eq!(drained[..4], stopped, "an ID should take precedence over a name");
     assert_eq!(drained[4..], [(2, AfterDrain::Restart)]);
 }
 
@@ -510,7 +510,7 @@ async fn session_pages_cover_all_nodes_and_name_those_without_an_answer() {
         .unwrap();
     assert_eq!((jids(&found), found.total), (vec!["c@two.example/x".to_owned()], 1));
 
-    // An administrator of one host sees only that host, whatever the filter is.
+    // A host administrator sees only their own host, regardless of the filter.
     let asked = SessionFilter {
         host: Some("two.example".into()),
         ..filter("", "")
@@ -596,6 +596,7 @@ async fn cluster_summary_names_the_failed_servers() {
     }]);
     let summary = fixture.clustering.summary().await;
     assert_eq!((summary.members, summary.failed), (2, Vec::new()));
+
     let cut_off = ServerState {
         node_status: NodeStatus::Fenced,
         addresses: Vec::new(),
@@ -604,10 +605,12 @@ async fn cluster_summary_names_the_failed_servers() {
     let summary = fixture.clustering.summary().await;
     let names: Vec<_> = summary.failed.iter().map(|server| server.name.as_str()).collect();
     assert_eq!((summary.members, names), (1, vec!["chat2"]));
-    // Without the database, a failed server is not forgotten.
+
+    // The failed node stays in the summary during a database outage.
     fixture.storage.close().await.unwrap();
     assert_eq!(fixture.clustering.summary().await.failed, summary.failed);
-    // This server still knows its own name after it has rejoined with a new ID.
+
+    // This node still knows its own name after rejoining with a new ID.
     fixture.set_states([LocalClusterState {
         node: Some(other + 1),
         slowness: Some(storage::Slowness {

@@ -1,4 +1,4 @@
-//! Cluster snapshots, caches and history, and the removal of failed servers.
+//! Cluster snapshots, caches, metrics history and the removal of failed nodes.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -48,7 +48,7 @@ async fn all_receivers_share_one_cluster_snapshot() {
         assert_eq!(picture.nodes.as_ref().unwrap().len(), 1);
     }
     let with_reports = watching[19]
-        .wait_for(|picture| picture.as_ref().is_some_and(|picture| !picture.reports.is_empty()))
+        .wait_for(|snapshot| snapshot.as_ref().is_some_and(|snapshot| !snapshot.reports.is_empty()))
         .await
         .unwrap()
         .clone()
@@ -56,11 +56,11 @@ async fn all_receivers_share_one_cluster_snapshot() {
     assert_eq!(with_reports.reports[&1].as_ref().unwrap().term, Some(7));
     assert!(
         with_reports.reports[&2].is_err(),
-        "the error of a node that does not answer is kept"
+        "an unresponsive node's error should be preserved"
     );
     assert_eq!(fixture.live.asked.load(Ordering::Relaxed), 1);
 
-    // The shared task ends with the last receiver, and starts again with the next.
+    // The shared task stops when the last receiver is dropped and restarts for the next one.
     drop(watching);
     while fixture.live.asked.load(Ordering::Relaxed) == 1 {
         let mut again = fixture.call(&local(), WatchCluster).await.unwrap();

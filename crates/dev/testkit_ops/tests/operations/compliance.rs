@@ -14,7 +14,7 @@ use crate::{Fixture, fixture, local};
 
 const HOST: &str = "one.example";
 
-/// Juliet's archive has messages of the year 2001, and the compliance archive is turned on.
+/// Archives two messages from 2001 for Juliet, then enables the compliance archive and backfills it.
 async fn recorded() -> Fixture {
     let fixture = fixture().await;
     fixture.add("juliet@one.example").await;
@@ -63,6 +63,7 @@ async fn run_job(fixture: &Fixture, name: &str) {
         .unwrap();
 }
 
+/// Searches the compliance archive and returns the recipient of each match.
 async fn found(fixture: &Fixture, [of, with, text]: [&str; 3]) -> Vec<String> {
     let filter = ComplianceFilter {
         of: of.into(),

@@ -13,7 +13,7 @@ use crate::{Fixture, fixture, local};
 
 const GATEWAY: &str = "gateway.example.org";
 
-/// One component is connected.
+/// Reports `GATEWAY` as connected to node 7.
 struct FakeComponents;
 
 impl ComponentControl for FakeComponents {
@@ -97,7 +97,7 @@ async fn each_component_has_a_secret_of_its_own_that_can_be_replaced() {
         .await;
     assert!(matches!(again, Err(OpsError::Field(_))), "{again:?}");
 
-    // The log of these operations has no secret.
+    // The audit log must not contain the secret.
     let filter = AuditFilter {
         operation: "component.".to_owned(),
         ..AuditFilter::default()

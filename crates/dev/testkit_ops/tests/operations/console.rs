@@ -22,7 +22,7 @@ use testkit_ops::grant;
 
 use crate::{Fixture, administrator, local, password};
 
-/// A clock that the test sets.
+/// A clock that only advances when the test moves it. Holds Unix time in microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct ManualClock(AtomicI64);
 
@@ -73,9 +73,9 @@ impl Deref for ConsoleFixture {
     }
 }
 
-/// A process without a configuration file.
+/// A fake installation without a configuration file.
 pub(crate) struct TestInstall {
-    /// What fixes the database.
+    /// The configuration source that sets the database, if any.
     pub(crate) database_by: Option<String>,
 }
 
@@ -97,7 +97,7 @@ impl Install for TestInstall {
     }
 
     fn write(&self, _: &str, _: &str) -> Written {
-        panic!("a database was chosen that may not be")
+        panic!("unexpected attempt to write the database configuration")
     }
 
     fn restart(&self, _: &str) {}
@@ -117,7 +117,7 @@ impl ConsoleFixture {
             .unwrap()
         {
             LoginStep::In(token, actor) => (token, actor),
-            LoginStep::Code(_) => panic!("a code is asked for"),
+            LoginStep::Code(_) => panic!("unexpected second-factor prompt"),
         }
     }
 
@@ -140,7 +140,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .await
             .unwrap()
             .is_some(),
-        "a page"
+        "the login should still be valid"
     );
     fixture.wait(899);
     assert!(
@@ -150,7 +150,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .await
             .unwrap()
             .is_some(),
-        "does not extend the login"
+        "the page view should have extended the login"
     );
     fixture.wait(3);
     assert!(
@@ -160,7 +160,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .await
             .unwrap()
             .is_none(),
-        "idle"
+        "a passive request should not reset the idle timeout"
     );
 
     let (token, _) = fixture.log_in("a").await;
@@ -183,7 +183,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .await
             .unwrap()
             .is_none(),
-        "half a day"
+        "the login should expire after 12 hours"
     );
 }
 
@@ -327,7 +327,7 @@ async fn set_up_chooses_a_domain_but_not_a_database_fixed_by_the_configuration()
     setup.choose_domain(&token, "Chat.Example").await.unwrap();
     assert_eq!(setup.info().await.unwrap().domain, "chat.example");
     assert_eq!(setup.apply(&token).await.unwrap(), Applied::Restarts);
-    // The other hosts have accounts, so they stay.
+    // The other hosts are kept because they have accounts.
     assert_eq!(
         setup.domains().await.unwrap(),
         ["one.example", "two.example", "chat.example"]
@@ -464,6 +464,6 @@ async fn audit_entries_are_deleted_after_their_retention_time() {
     assert_eq!(
         (operations, targets),
         (4, vec!["b@one.example"]),
-        "the fixture creates three accounts"
+        "the fixture's three account creations should be pruned as well"
     );
 }

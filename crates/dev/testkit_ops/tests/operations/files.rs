@@ -1,4 +1,4 @@
-//! Uploaded files: who sees and deletes them.
+//! Listing and deleting uploaded files, and the permissions required.
 
 use ops::{
     Actor, OpsError, Page, Role,
@@ -8,7 +8,7 @@ use storage::{FileBegun, FilePlace, FileQuota, NewFile};
 
 use crate::{Fixture, administrator, fixture, local};
 
-/// Files of 30, 20 and 10 bytes at one host, and one at another.
+/// Creates files of 30, 20 and 10 bytes on `one.example`, and one file on `two.example`.
 async fn world() -> Fixture {
     let fixture = fixture().await;
     for address in ["a@one.example", "b@one.example", "c@two.example"] {
@@ -80,7 +80,7 @@ async fn the_largest_files_of_a_host_come_first() {
     let of_a = world.call(&local(), page("a@one.example", "", 10)).await.unwrap();
     assert_eq!(ids(&of_a), ["f20", "f10"]);
     assert_eq!(of_a.files[0].owner, "a@one.example");
-    // An account of another host has no files here.
+    // An owner from another host is treated as unknown.
     let elsewhere = world.call(&local(), page("c@two.example", "", 10)).await;
     assert!(matches!(elsewhere, Err(OpsError::NoAccount(_))), "{elsewhere:?}");
     let wrong = world.call(&local(), page("", "x", 10)).await;
@@ -106,7 +106,7 @@ async fn administrators_delete_only_files_of_their_host() {
     assert!(world.storage.files().get("other").await.unwrap().is_some());
 }
 
-/// Id and name of a file are its address.
+/// A file's ID and name make up its download URL, so the ID must stay secret.
 #[tokio::test]
 async fn no_list_and_no_record_has_the_address_of_a_file() {
     let world = world().await;

@@ -1,4 +1,4 @@
-//! One address floods the entry points with wrong credentials while other addresses log in.
+//! One IP address floods every entry point with invalid credentials while users at other IP addresses log in.
 
 use std::{future::poll_fn, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{cluster::FakeCluster, console::TestInstall, fixture, local, password
 
 const HOST: &str = "one.example";
 const ATTACKER: [u8; 4] = [203, 0, 113, 66];
-/// More than the address budget admits.
+/// Enough to exceed the per-IP budget.
 const ATTACKS_PER_ENTRY_POINT: usize = 150;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,7 +39,7 @@ async fn flood_from_one_address_does_not_block_a_slow_backend() {
     check_flood(Some(Box::new(SlowBackend))).await;
 }
 
-/// A connection pool serves its queue in order, so every queued query delays the logins of all other addresses.
+/// The connection pool is FIFO, so every queued query delays logins from all other IP addresses.
 #[tokio::test]
 async fn one_address_cannot_fill_the_database_queue() {
     const QUEUED_MAX: u64 = 8;
@@ -95,7 +95,7 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     for (via, name) in users {
         assert!(
             log_in(&portal, host, via, name, "secret", [198, 51, 100, 1].into()).await,
-            "control"
+            "logins should succeed before the flood"
         );
     }
 
@@ -126,9 +126,9 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
     };
     let listed = timeout(Duration::from_secs(30), listed)
         .await
-        .expect("the flooding address is listed");
+        .expect("the attacker should appear in the lockout list");
     assert!(listed.iter().all(|it| it.address == "203.0.113.66"), "{listed:?}");
-    assert!(flood.try_join_next().is_none(), "no guess succeeds");
+    assert!(flood.try_join_next().is_none(), "no guess should succeed");
 }
 
 async fn log_in(portal: &SelfService, host: HostId, via: EntryPoint, name: &str, secret: &str, from: IpAddr) -> bool {
@@ -144,7 +144,7 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
     let services = portal.services();
     let typed = password(secret);
     let invitations = &services.invitations;
-    // Well-formed, so that each costs a lookup.
+    // The tokens are well-formed, so each one costs a database lookup.
     let token = "A".repeat(43);
     let link = "0".repeat(32);
     let cookie = Token::read(&token).unwrap();

@@ -76,7 +76,7 @@ async fn invalid_member_lines_are_reported_and_the_others_added() {
     assert_eq!(refused, expected);
     assert_eq!(members(&fixture, "staff").await, ["a@one.example", "b@one.example"]);
     let changes = *fixture.live.sharing_changes.lock().unwrap();
-    assert_eq!(changes, 2, "clients were notified of the group and of its members");
+    assert_eq!(changes, 2, "clients should be notified once for the group and once for its members");
     let too_many = "a\n".repeat(BULK_LINES_MAX + 1);
     let refused = fixture
         .call(&local(), AddMembers::of_lines("one.example", "staff", &too_many))
@@ -141,7 +141,7 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
     assert_eq!(added.refused.len(), 4);
     let present = ["admin@one.example", "friend@one.example", "shared@one.example"];
     assert_eq!(members(&fixture, "staff").await, present);
-    // An administrator of the server adds at once.
+    // A server administrator needs no presence subscription.
     let added = fixture
         .call(&local(), AddMembers::of_lines(host, "staff", "stranger"))
         .await
@@ -185,6 +185,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
     );
     assert_eq!(list("", "a team", 2).await, (vec!["staff".into()], None));
     assert_eq!(list("TIER", "", 9).await.0, ["Zoo"]);
+
     let staff = fixture
         .call(
             &local(),
@@ -209,6 +210,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
         )
         .await
         .unwrap();
+
     let unknown = form(Shown::Groups, &["nowhere"]);
     let refused = fixture
         .call(
@@ -241,7 +243,8 @@ async fn group_can_be_created_found_changed_and_deleted() {
         )
         .await
         .unwrap();
-    assert_eq!(staff.sharing.viewers, ["Zoo"], "what is refused changes nothing");
+    assert_eq!(staff.sharing.viewers, ["Zoo"], "a rejected change should have no effect");
+
     fixture
         .call(
             &local(),
@@ -263,6 +266,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await
         .unwrap();
     assert!(staff.sharing.viewers.is_empty());
+
     for name in ["", " ", " x", "x ", "a\nb", "\u{ffff}", ".", ".."] {
         let refused = fixture
             .call(
@@ -435,7 +439,7 @@ async fn audit_entry_shows_a_change_before_the_operation_ends() {
         .unwrap();
     let outcomes = fixture.live.outcomes.lock().unwrap().clone();
     let changed = || Some(storage::AuditLog::CHANGED.to_owned());
-    assert_eq!(outcomes, [changed(), changed()], "the one that failed changed nothing");
+    assert_eq!(outcomes, [changed(), changed()], "the failed operation should not record a change");
     let page = ListAuditLog {
         page: Page::first(10),
         ..ListAuditLog::default()

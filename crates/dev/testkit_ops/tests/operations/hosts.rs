@@ -28,7 +28,7 @@ async fn contacts_of_a_host_are_notified_before_it_is_deleted() {
     assert!(matches!(refused, Err(OpsError::LastOwnerHost(_))), "{refused:?}");
     assert!(fixture.live.left.lock().unwrap().is_empty());
 
-    // Without a running server nobody is notified, and the rosters of others still lose the subscription.
+    // Without a running server no notifications are sent, but contacts' subscriptions must still be removed.
     let storage = &fixture.storage;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Invitations: who makes them, and what invited people can do with them.
+//! Creating, redeeming and revoking invitations and password reset links.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Deref for World {
     }
 }
 
-/// Two hosts, and the account `a@one.example`.
+/// Creates two hosts and the account `a@one.example`.
 async fn world() -> World {
     let fixture = fixture().await;
     fixture.add("a@one.example").await;
@@ -42,7 +42,7 @@ async fn world() -> World {
 }
 
 impl World {
-    /// Makes an invitation and returns its token.
+    /// Creates an invitation and returns its token.
     async fn token(&self, new: &CreateInvitation) -> String {
         token(&self.call(&local(), new.clone()).await.unwrap().page)
     }
@@ -141,7 +141,7 @@ async fn an_invitation_with_a_name_reserves_it() {
         )
         .await;
     assert!(matches!(made, Err(OpsError::Reserved(_))), "{made:?}");
-    // The name in the request does not matter.
+    // The invitation's name overrides the requested one.
     assert_eq!(world.register(&token, "nurse").await.unwrap(), "juliet@one.example");
 }
 
@@ -346,7 +346,7 @@ async fn a_link_sets_one_password_when_it_is_used_twice_at_the_same_time() {
         .authenticator
         .check_password("one.example", "a", valid, FROM)
         .await;
-    assert!(login.is_ok(), "the password that was reported as set is valid");
+    assert!(login.is_ok(), "the password from the successful request should work");
 }
 
 #[tokio::test]
@@ -376,11 +376,11 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
         .authenticator
         .check_password("one.example", "a", "new", FROM)
         .await;
-    assert!(login.is_ok(), "the new password is valid");
+    assert!(login.is_ok(), "the new password should work");
     assert_eq!(*world.fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     let again = world.invitations.set_password(&token, &password("other"), FROM).await;
     assert!(matches!(again, Err(OpsError::NoInvitation)), "{again:?}");
-    // An invitation for an account sets nobody's password.
+    // An account invitation must not work as a password link.
     let invitation = CreateInvitation {
         contact: "a@one.example".into(),
         ..new()

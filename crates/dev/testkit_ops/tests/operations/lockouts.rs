@@ -1,4 +1,4 @@
-//! Addresses that are blocked after failed logins.
+//! Listing and clearing IP address lockouts after failed logins.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -20,7 +20,7 @@ fn lockouts(fixture: &ConsoleFixture, cluster: Arc<dyn ClusterLive>) -> crate::F
     fixture.base.with(|parts| parts.cluster = cluster)
 }
 
-/// Tries this number of different wrong passwords at the console.
+/// Tries `count` distinct wrong passwords at the admin console.
 async fn guess(fixture: &ConsoleFixture, name: &str, count: usize) {
     let from: IpAddr = OFFICE.parse().unwrap();
     for password in 0..count {

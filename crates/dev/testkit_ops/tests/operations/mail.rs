@@ -1,4 +1,4 @@
-//! Mail, with a small mail server.
+//! Outgoing email, tested against a minimal SMTP server.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -72,7 +72,7 @@ async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
         .map(|it| it.address);
     assert!(matches!(refused, Err(OpsError::Refused(_))), "{refused:?}");
     let links = storage.invitations().list(host, i64::MAX, 10).await.unwrap();
-    assert!(links.is_empty(), "a link that nobody has got is revoked");
+    assert!(links.is_empty(), "an undelivered link should be revoked");
 
     set_address("a@home.example").await;
     let mut local_links = fixture.services.clone();

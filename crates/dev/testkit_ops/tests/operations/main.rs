@@ -1,4 +1,4 @@
-//! Operations on a real database. A fake for live sessions records its calls.
+//! Tests for administrative operations, run against a real database and a fake session layer that records its calls.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod account_data;
@@ -59,14 +59,14 @@ use router::Share;
 use storage::{AccountId, Clock, HostId, Options, Storage, SystemClock};
 use testkit_ops::Parts;
 
-/// A server without network connections.
+/// A node's administrative services, without any networking.
 struct Fixture {
     services: Services,
     parts: Parts,
     live: Arc<FakeSessions>,
 }
 
-/// Records its calls, and has three sessions.
+/// Reports three fixed sessions and records the calls it receives.
 #[derive(Default)]
 struct FakeSessions {
     closed: Mutex<Vec<String>>,
@@ -74,9 +74,10 @@ struct FakeSessions {
     left: Mutex<Vec<String>>,
     forgotten: Mutex<Vec<String>>,
     sharing_changes: Mutex<usize>,
-    /// Database for reading the audit log while groups change.
+    /// If set, each group change records the latest audit entry's outcome in `outcomes`.
     storage: OnceLock<Storage>,
     outcomes: Mutex<Vec<Option<String>>>,
+    /// The JID and XML payload of each request made on behalf of an account or service.
     changed: Mutex<Vec<(String, String)>>,
     new_contacts: Mutex<Vec<(String, String)>>,
 }
@@ -174,14 +175,14 @@ fn session(jid: &str) -> SessionInfo {
     }
 }
 
-/// Two hosts without accounts. Few iterations keep the tests fast.
+/// Creates an in-memory database with two hosts and no accounts.
 async fn fixture() -> Fixture {
     let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
     storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
     Fixture::on(storage, Arc::new(SystemClock)).await
 }
 
-/// A lock without a reason and without an end.
+/// A lock with no reason and no expiry.
 const FOR_GOOD: AccountLock = AccountLock {
     reason: None,
     until: None,
@@ -201,7 +202,7 @@ fn local() -> Actor {
     Actor::Local { user: "root".into() }
 }
 
-/// An account with this role.
+/// Returns an actor for an account with the given role.
 fn administrator(address: &str, role: Role) -> Actor {
     Actor::Account {
         jid: address.parse().unwrap(),
@@ -228,6 +229,7 @@ impl Deref for Fixture {
 
 impl Fixture {
     async fn on(storage: Storage, clock: Arc<dyn Clock>) -> Self {
+        // A low iteration count keeps the tests fast.
         let settings = auth::Settings {
             iterations: 4096,
             ..auth::Settings::default()
@@ -245,7 +247,7 @@ impl Fixture {
         }
     }
 
-    /// A server on the same database, with other parts.
+    /// Returns a second fixture on the same database, with `change` applied to its parts.
     fn with(&self, change: impl FnOnce(&mut Parts)) -> Self {
         let mut parts = self.parts.clone();
         change(&mut parts);
@@ -255,7 +257,8 @@ impl Fixture {
             live: Arc::clone(&self.live),
         }
     }
-    /// The XEP-0227 document of an account.
+
+    /// Exports an account as an XEP-0227 document.
     async fn document(&self, address: &str) -> String {
         let parts = self
             .call(

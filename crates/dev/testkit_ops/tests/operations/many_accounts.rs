@@ -1,4 +1,4 @@
-//! Filters for accounts, and actions for many of them.
+//! Account filters and bulk actions.
 
 use ops::{
     Actor, OpsError, Role,
@@ -17,7 +17,7 @@ const EVERYBODY: [&str; 5] = [
     "gone@one.example",
 ];
 
-/// Accounts of which `a` and `c` are online, and a group at the first host.
+/// Creates four accounts, of which `a` and `c` are online, and the group `staff` on `one.example`.
 async fn people() -> Fixture {
     let fixture = fixture().await;
     for address in &EVERYBODY[..4] {
@@ -40,7 +40,8 @@ async fn people() -> Fixture {
     fixture
 }
 
-/// Does an action for everybody. Returns the number of changed accounts, and the reasons for the others.
+/// Applies `action` to every JID, listing each twice. Returns the number of accounts changed and the reasons the rest
+/// were skipped.
 async fn change(fixture: &Fixture, actor: &Actor, action: BulkAction) -> (usize, String) {
     let request = ChangeAccounts {
         action,

@@ -1,4 +1,4 @@
-//! Imports of accounts as other servers export them.
+//! Importing accounts exported by Prosody and ejabberd.
 
 use import::accounts::ImportAccounts;
 use ops::{
@@ -10,7 +10,7 @@ use storage::{RosterItem, Subscription};
 
 use crate::{Fixture, fixture, local};
 
-/// An account as `prosody-migrator` writes it.
+/// An account as exported by `prosody-migrator`.
 const PROSODY: &str = "<?xml version='1.0'?><server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'><user name='juliet' \
     xmlns:ns1='http://prosody.im/protocol/extended-xep0227' ns1:created='1700000000'>\
     <scram-credentials xmlns='urn:xmpp:pie:0#scram' mechanism='SCRAM-SHA-1'>\
@@ -37,7 +37,7 @@ const PROSODY: &str = "<?xml version='1.0'?><server-data xmlns='urn:xmpp:pie:0'>
     from='romeo@montague.example/x'><body>old</body></message></forwarded></result>\
     <result xmlns='urn:xmpp:mam:2' id='d'/></archive></user></host></server-data>";
 
-/// A locked account as ejabberd writes it, with keys in two layers of base64.
+/// A locked account as exported by ejabberd, which base64-encodes SCRAM keys twice.
 const EJABBERD: &str = "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'><user name='tybalt'>\
     <scram-credentials xmlns='urn:xmpp:pie:0#scram' mechanism='SCRAM-SHA-1'><iter-count>4096</iter-count>\
     <salt>TURFeU16UTFOamM0T1dGaVkyUmxaZz09</salt>\
@@ -92,6 +92,7 @@ async fn accounts_move_from_prosody() {
         "the archived message d, which is not valid",
     ];
     assert_eq!(left_out, expected);
+
     let roster = roster(&fixture, "juliet").await;
     let [nurse, paris, romeo] = roster.as_slice() else {
         panic!("{roster:?}")
@@ -106,6 +107,7 @@ async fn accounts_move_from_prosody() {
         request.starts_with("<presence xmlns='jabber:client'") && request.contains(" to='juliet@one.example'"),
         "{request}"
     );
+
     let search = ops::accounts::MessageSearch::default();
     let archive = fixture
         .call(
@@ -127,7 +129,8 @@ async fn accounts_move_from_prosody() {
         (false, "romeo@montague.example/x", Some("O, speak again")),
         (false, "romeo@montague.example/x", Some("old")),
     ];
-    assert_eq!(archive, expected, "the newest first");
+    assert_eq!(archive, expected, "messages should be listed newest first");
+
     let card = fixture
         .call(
             &local(),
@@ -138,6 +141,7 @@ async fn accounts_move_from_prosody() {
         .await
         .unwrap();
     assert_eq!(card.fields.full_name, "Juliet");
+
     let (nodes, _) = fixture
         .call(
             &local(),
@@ -154,7 +158,7 @@ async fn accounts_move_from_prosody() {
         .iter()
         .map(|node| (node.name.as_str(), node.access.as_str(), node.items))
         .collect();
-    // Without settings a node gets those that its protocol demands.
+    // A PubSub node without a configuration gets the defaults that its protocol requires.
     assert_eq!(
         nodes,
         [
@@ -211,7 +215,7 @@ async fn accounts_move_from_ejabberd() {
         .await
         .unwrap();
     assert_eq!(waiting.total, 1);
-    // The second layer of base64 is gone, and the lock is no private XML.
+    // The extra base64 layer is removed, and the ban marker is not kept as private XML.
     let document = fixture.document(address).await;
     assert!(document.contains("<salt>MDEyMzQ1Njc4OWFiY2RlZg==</salt>"), "{document}");
     assert!(

@@ -1,4 +1,4 @@
-//! Rules for new passwords, and the time of the last login.
+//! Password policy and last login tracking.
 
 use auth::{PasswordError, PasswordRules};
 use logins::{LoginError, Logins};
@@ -19,7 +19,7 @@ async fn strict_fixture() -> ConsoleFixture {
     fixture
 }
 
-/// The minimum length in the error. None: the password was accepted.
+/// Returns the minimum length from a too-short error, or `None` if the password was accepted.
 fn min_length<T>(result: Result<T, OpsError>) -> Option<usize> {
     match result {
         Ok(_) => None,
@@ -71,7 +71,7 @@ async fn new_passwords_have_a_minimum_length_which_is_greater_for_administrators
         .await;
     assert!(
         matches!(taken, Err(OpsError::Exists(_))),
-        "the name comes first: {taken:?}"
+        "the name should be checked before the password: {taken:?}"
     );
 }
 
@@ -88,14 +88,14 @@ async fn name_and_password_can_be_checked_before_an_account_is_created() {
     };
     let taken = errors("b@one.example", "").await.name;
     assert!(matches!(taken, Some(OpsError::Exists(_))), "{taken:?}");
-    // A Cyrillic а.
+    // U+0430 is a Cyrillic lookalike of `a`.
     let alike = errors("\u{430}@one.example", "").await.name;
     assert!(matches!(alike, Some(OpsError::LooksLike { .. })), "{alike:?}");
     assert!(errors("d@one.example", "").await.name.is_none());
     let check = async |jid: &str, text: &str| min_length(errors(jid, text).await.password.map_or(Ok(()), Err));
     assert_eq!(check("d@one.example", "short").await, Some(8));
     assert_eq!(check("@one.example", "short").await, Some(8));
-    // It has no letters, but is not the name that is missing.
+    // A password without letters must not be treated as matching the empty username.
     assert_eq!(check("@one.example", "7391-5528").await, None);
 }
 
@@ -110,7 +110,7 @@ async fn the_first_administrator_needs_a_strong_password() {
         min_length(made)
     };
     assert_eq!(make("wherefore").await, Some(12));
-    assert!(setup.is_open().await.unwrap(), "nothing was created");
+    assert!(setup.is_open().await.unwrap(), "no administrator should have been created");
     assert_eq!(make("wherefore art thou").await, None);
 }
 

@@ -14,6 +14,7 @@ use testkit_ops::grant;
 
 use crate::{administrator, fixture, local, lock_of, password};
 
+/// Returns an administrator whose role is limited to the host `one.example`.
 pub(crate) fn of_one() -> Actor {
     administrator("chief@one.example", Role::Host("one.example".to_owned()))
 }
@@ -21,7 +22,7 @@ pub(crate) fn of_one() -> Actor {
 fn denied<T: std::fmt::Debug>(result: Result<T, OpsError>) {
     match result {
         Err(OpsError::Denied { .. }) => {}
-        other => panic!("not denied: {other:?}"),
+        other => panic!("expected access to be denied, got {other:?}"),
     }
 }
 

@@ -1,11 +1,11 @@
-//! Malicious import documents: they are refused, and nothing of them is imported.
+//! XEP-0227 import edge cases, including malicious documents, which must be rejected without importing anything.
 
 use import::{accounts::ImportAccounts, xep0227::PORTABLE_MAX_BYTES};
 use ops::accounts::{ListAccounts, ShowAccount};
 
 use crate::{fixture, local};
 
-/// A document with one account; `before` goes before its root element, `inside` into the account.
+/// Builds a document with one account, placing `before` ahead of the root element and `inside` within `<user/>`.
 fn document(before: &str, inside: &str) -> String {
     format!(
         "{before}<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'>\
@@ -13,7 +13,7 @@ fn document(before: &str, inside: &str) -> String {
     )
 }
 
-/// Ten levels of ten entities: 10¹⁰ copies of the text.
+/// Builds an entity expansion bomb: nine levels of tenfold expansion yield 10⁹ copies of the text.
 fn billion_laughs() -> String {
     let levels = (1..10).map(|level| {
         let before = format!("&l{};", level - 1).repeat(10);
@@ -75,7 +75,7 @@ async fn malicious_documents_are_refused() {
         fixture.call(&local(), ListAccounts::default()).await.unwrap().accounts,
         []
     );
-    // Control: the same document without an attack is accepted. A file may have comments and instructions.
+    // Control: the same document is accepted without an attack, even with comments and processing instructions.
     let outcome = fixture
         .call(
             &local(),
@@ -155,7 +155,7 @@ async fn people_in_a_directory_are_imported_without_a_password() {
          <user name='carol' password='carol'/><user name='eve'/></host><host jid='two.example'><user name='bob'/></host></server-data>"
     );
     fixture.add_source_with_alice();
-    // The source was connected before the import.
+    // The authentication backend has already created Alice's account before the import.
     fixture.add_alice_by_source().await;
     let imported = fixture
         .call(
@@ -208,7 +208,7 @@ async fn people_in_a_directory_are_imported_without_a_password() {
     assert_eq!(
         (again.created, again.existing),
         (0, 2),
-        "a second import changes nothing"
+        "a second import should change nothing"
     );
 }
 
@@ -218,7 +218,7 @@ async fn accounts_with_and_without_other_data_are_imported_in_order() {
     let contact = "<query xmlns='jabber:iq:roster'><item jid='bob@two.example' subscription='both'/></query>";
     let private = "<query xmlns='jabber:iq:private'><notes xmlns='urn:x'/></query>";
     let simple = |name: &str| format!("<user name='{name}' password='secret'>{contact}</user>");
-    // The second Romeo and the second Juliet exist already. The fourth user has no name.
+    // The second Romeo and Juliet are duplicates, and the fourth user has no name.
     let users = [
         simple("nurse"),
         format!("<user name='romeo' password='secret'>{contact}{private}</user>"),

@@ -170,7 +170,7 @@ async fn property_names_and_values_are_checked() {
     assert_eq!(
         fixture.storage.properties().version().await.unwrap(),
         0,
-        "nothing was changed"
+        "nothing should have changed"
     );
 }
 
@@ -277,7 +277,7 @@ async fn several_properties_are_set_together_or_not_at_all() {
     };
     let mut names: Vec<_> = wrong.keys().map(String::as_str).collect();
     names.sort_unstable();
-    assert_eq!(names, ["sm.resume_secs", "zzz"], "each invalid property has an error");
+    assert_eq!(names, ["sm.resume_secs", "zzz"], "each invalid property should have an error");
     let right = pairs(&[("sm.resume_secs", "60"), ("registration.enabled", "true")]);
     let denied = fixture
         .call(&crate::permissions::of_one(), SetProperties::of(right.clone()))
@@ -286,7 +286,7 @@ async fn several_properties_are_set_together_or_not_at_all() {
     assert_eq!(
         fixture.storage.properties().version().await.unwrap(),
         0,
-        "nothing was changed"
+        "nothing should have changed"
     );
     fixture.call(&local(), SetProperties::of(right)).await.unwrap();
     assert_eq!(fixture.storage.properties().version().await.unwrap(), 1);
@@ -347,7 +347,7 @@ async fn owners_undo_a_property_change_once_but_not_for_secrets() {
     assert_eq!(undo(&second.id).await.unwrap().value, Value::Int(1));
     assert!(
         matches!(undo(&second.id).await, Err(OpsError::ChangedSince(_))),
-        "it is undone"
+        "a change cannot be undone twice"
     );
     assert_eq!(undo(&first.id).await.unwrap().source, PropertySource::Default);
     assert!(matches!(undo(&i64::MAX.to_string()).await, Err(OpsError::NoChange(_))));
@@ -377,7 +377,7 @@ async fn no_property_change_can_lock_out_its_actor() {
     let form = [(name.to_owned(), office.to_owned())];
     let in_a_form = fixture.call(&owner, SetProperties::of(form)).await;
     assert!(matches!(in_a_form, Err(OpsError::Values(wrong)) if matches!(wrong[name], OpsError::WouldLockOut(_))));
-    // A local user may set this value; the owner may not return to it.
+    // The local CLI may set this value, but the owner must not be able to restore it through undo.
     for text in [office, own] {
         fixture.call(&local(), SetProperty::of(name, text)).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Published data of accounts, and at the services of hosts.
+//! Administration of PEP nodes and of each host's PubSub service.
 
 use ops::{
     OpsError, Page,
@@ -11,7 +11,7 @@ use storage::{NewPubsubItem, NodeOwner, NodeOwnerId};
 
 use crate::{Fixture, fixture, local, permissions::of_one, reader};
 
-/// Publishes two items.
+/// Creates a PubSub node with two items.
 async fn publish(fixture: &Fixture, owner: &str, node: &str) {
     let domain = owner.rsplit('@').next().unwrap();
     let host = fixture.storage.hosts().find(domain).await.unwrap().unwrap();

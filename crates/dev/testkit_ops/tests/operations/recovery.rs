@@ -24,7 +24,7 @@ const HOME: &str = "a@home.example";
 const NEW_PASSWORD: &str = "a new and long one";
 const THIEF: &str = "thief@evil.example";
 
-/// The account portal of a server with working email and the account [`JID`].
+/// An account portal with working email delivery and the account [`JID`].
 struct Portal {
     fixture: Fixture,
     users: SelfService,
@@ -39,7 +39,7 @@ impl Portal {
         send_to(&fixture, port);
         let address = HOME.to_owned();
         fixture.call(&local(), TestMail { address }).await.unwrap();
-        received.try_recv().expect("email works");
+        received.try_recv().expect("the test email should arrive");
 
         fixture.add(JID).await;
         let host = fixture.storage.hosts().find(HOST).await.unwrap().unwrap();
@@ -53,7 +53,7 @@ impl Portal {
         }
     }
 
-    /// The recipient and text of the next email, if one was sent.
+    /// Returns the recipient and body of the next email, if one was sent.
     fn next_mail(&mut self) -> Option<(String, String)> {
         let mail = self.received.try_recv().ok()?;
         let (_, rest) = mail.split_once("RCPT TO:<").unwrap();
@@ -83,7 +83,7 @@ impl Portal {
         self.next_mail()
     }
 
-    /// Submits an address, and returns the confirmation token.
+    /// Submits a recovery email address and returns the confirmation token.
     async fn request(&mut self, address: &str, current: &str) -> String {
         self.submit(address, current).await.unwrap();
         let (to, body) = self.next_mail().unwrap();
@@ -95,7 +95,7 @@ impl Portal {
         self.users.confirm_reset_address(token, &password(current), FROM).await
     }
 
-    /// Sets and confirms the first address. Returns the token of a reset link mailed to it.
+    /// Sets and confirms the initial recovery address, then returns the token from a reset link sent to it.
     async fn enrol(&mut self, address: &str) -> String {
         let token = self.request(address, "secret").await;
         self.confirm(&token, "secret").await.unwrap();
@@ -167,7 +167,7 @@ async fn confirmation_needs_the_password_and_works_once() {
 async fn reset_sends_a_notice_and_keeps_the_address() {
     let mut portal = Portal::start().await;
     let link = portal.enrol(HOME).await;
-    assert_eq!(portal.forget_password().await, None, "one link at a time");
+    assert_eq!(portal.forget_password().await, None, "only one link should be active at a time");
     portal.reset(&link).await.unwrap();
     let (to, notice) = portal.next_mail().unwrap();
     assert!(to == HOME && notice.contains("was reset"), "{to}: {notice}");
@@ -239,7 +239,7 @@ async fn thiefs_address_and_links_stop_working() {
                 };
                 let page = portal.fixture.call(&local(), create).await.unwrap().page;
                 portal.reset(&token_after("/invite/", &page)).await.unwrap();
-                portal.next_mail().expect("the reset notice");
+                portal.next_mail().expect("a reset notice should be sent");
             }
             After::Promotion => {
                 let administrators = portal.fixture.storage.administrators();

@@ -1,4 +1,4 @@
-//! Accounts that nobody approves, and records that have had their time.
+//! Registration approval, and expiry of unapproved accounts and stored IP addresses.
 
 use std::sync::{
     Arc,
@@ -15,7 +15,7 @@ use crate::{fixture, local};
 
 const DAY: i64 = 86_400_000_000;
 
-/// A clock that a test sets back.
+/// A clock that runs a configurable number of days behind the system clock.
 #[derive(Default)]
 struct DaysAgo(AtomicI64);
 

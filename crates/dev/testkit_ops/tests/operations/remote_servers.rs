@@ -1,4 +1,4 @@
-//! Connections with the servers of other domains.
+//! Listing, testing and closing s2s connections.
 
 use std::{
     future::ready,
@@ -17,7 +17,7 @@ use storage::{AuditEntry, AuditFilter};
 
 use crate::{Fixture, fixture, local, reader};
 
-/// Records the domains whose connections it closes.
+/// A fake s2s layer that records which domains it was asked to disconnect.
 #[derive(Default)]
 pub(crate) struct FakeServers {
     pub(crate) closed: Mutex<Vec<String>>,
@@ -85,6 +85,7 @@ async fn only_owners_test_and_close_and_only_domains() {
             .closed_connections,
         2
     );
+
     let entries = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let reader = reader().to_string();
     for operation in ["s2s.test", "s2s.close"] {

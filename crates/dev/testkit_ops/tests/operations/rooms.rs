@@ -1,4 +1,4 @@
-//! Chat rooms: a real room service runs them.
+//! Room administration, tested against a real MUC service.
 
 use std::sync::Arc;
 use std::{collections::BTreeMap, ops::Deref};
@@ -28,7 +28,7 @@ const PARK: &str = "park@conference.localhost";
 const OTHER: &str = "park@conference.example.net";
 const ALICE: &str = "alice@localhost";
 
-/// The room service of a test server.
+/// Implements `RoomControl` on top of the test server's room service.
 struct LiveRooms(Arc<RoomHarness>);
 
 impl LiveRooms {
@@ -107,7 +107,7 @@ impl Deref for Fixture {
 }
 
 impl Fixture {
-    /// A server with Alice and Bob.
+    /// Starts a server with accounts for Alice, Bob and Carol.
     async fn open() -> Self {
         let server = Arc::new(RoomHarness::open().await);
         for account in [ALICE, "bob@localhost", "carol@example.net"] {
@@ -168,7 +168,7 @@ fn with_role(role: Role) -> Actor {
     administrator("admin@localhost", role)
 }
 
-/// The rooms are stored as 0.1.0 and the Openfire import wrote them, and are too many for one query.
+/// The rooms use the formats written by 0.1.0 and by the Openfire import, and there are too many for a single query.
 #[tokio::test]
 async fn stored_rooms_without_an_archive_keep_it_off_and_are_listed() {
     let fixture = Fixture::open().await;
@@ -247,6 +247,7 @@ async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
         };
         assert_eq!(sorted(&found), sorted(&expected), "{wanted}");
     }
+
     let of_host = |host: &str| ListRooms {
         host: Some(host.to_owned()),
         ..ListRooms::default()
@@ -258,6 +259,7 @@ async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
     let denied = fixture.listed(&with_role(Role::User), text("")).await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+
     let list = |page| ListRooms {
         page,
         ..ListRooms::default()
@@ -364,7 +366,7 @@ async fn settings_are_changed_and_the_password_is_never_shown() {
         )
         .await
         .unwrap();
-    // An empty password is none that was typed.
+    // An empty password means "leave unchanged".
     let unchanged = [("muc#roomconfig_roomsecret", ""), ("muc#roomconfig_maxusers", "33")];
     fixture
         .call(
@@ -393,6 +395,7 @@ async fn settings_are_changed_and_the_password_is_never_shown() {
     ] {
         assert_eq!(value(name), (kind, expected.to_owned()), "{name}");
     }
+
     for wrong in [
         ("muc#roomconfig_whois", "nobody"),
         ("muc#roomconfig_nothing", "1"),
@@ -417,11 +420,12 @@ async fn settings_are_changed_and_the_password_is_never_shown() {
         .await
         .unwrap();
     assert!(!format!("{entries:?}").contains("sesame"));
+
     let mut bob = fixture.server.online("bob@localhost/a").await;
     bob.sends(&join(&format!("{PARK}/bob"))).await;
     assert!(
         bob.next_stanza().unwrap().kind.is_error(),
-        "he does not know the password"
+        "joining without the password should fail"
     );
 }
 
@@ -460,7 +464,7 @@ async fn people_are_kicked_and_banned() {
             .await
             .is_err()
     );
-    // XML does not allow it, so the room must never get it.
+    // This character is illegal in XML, so it must never reach the room.
     let unreadable = fixture
         .call(
             &local(),
@@ -537,10 +541,10 @@ async fn people_are_kicked_and_banned() {
     assert_eq!(list(Some(Affiliation::Outcast)).await, "bob@localhost spam.example");
     set("bob@localhost", Affiliation::None).await.unwrap();
     assert_eq!(list(None).await, format!("{ALICE} spam.example"));
-    // Somebody could register the name, and would own the room.
+    // Otherwise anyone could register that name later and own the room.
     let unknown = set("nobody@localhost", Affiliation::Owner).await;
     assert!(matches!(unknown, Err(OpsError::NoAccount(_))), "{unknown:?}");
-    assert!(set(ALICE, Affiliation::Member).await.is_err(), "she is the last owner");
+    assert!(set(ALICE, Affiliation::Member).await.is_err(), "the last owner cannot be demoted");
     assert!(set("spam.example", Affiliation::Member).await.is_err());
 }
 
@@ -711,7 +715,7 @@ async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
             .first_at
             .is_some()
     );
-    // Two messages, and the one that retracts.
+    // The two messages plus the retraction.
     assert_eq!(
         fixture
             .call(&local(), DeleteRoomArchive { room: PARK.to_owned() })
@@ -910,7 +914,7 @@ async fn without_a_server_rooms_are_listed_but_not_changed() {
         )
         .await;
     assert!(matches!(refused, Err(OpsError::NoServer)), "{refused:?}");
-    // An empty subdomain switches rooms off.
+    // An empty subdomain disables rooms.
     assert_eq!(
         with_subdomain("")
             .call(&actor, ListRooms::default())
@@ -926,7 +930,7 @@ async fn owners_of_the_server_see_who_was_in_a_room() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
     let mut bob = fixture.bob_enters(PARK).await;
-    // Nicknames, and whether the person has left.
+    // Returns each visit's nickname and whether the occupant has left.
     let visits = async || {
         let found = fixture
             .call(
@@ -978,7 +982,7 @@ async fn visits_outlast_a_temporary_room() {
         .await;
     let shown = fixture.call(&local(), ShowRoom { room: PARK.to_owned() }).await;
     assert!(matches!(shown, Err(OpsError::NoRoom(_))), "{shown:?}");
-    // A later room takes the address.
+    // A new room reuses the JID.
     fixture.create(PARK, "").await;
 
     let search = |room: &str| SearchVisits {

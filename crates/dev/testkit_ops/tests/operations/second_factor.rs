@@ -1,4 +1,4 @@
-//! Second factors, and confirmation of the identity.
+//! Two-factor authentication (2FA) and re-authentication.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -25,7 +25,7 @@ impl ConsoleFixture {
         self.clock.now()
     }
 
-    /// Sets up a second factor. Returns the app and the recovery codes.
+    /// Enrolls `actor` in 2FA and returns the authenticator app and the recovery codes.
     async fn enrol(&self, actor: &Actor) -> (AuthenticatorApp, Vec<String>) {
         self.call(actor, BeginSecondFactor).await.unwrap();
         let pending = self.call(actor, ShowEnrolment).await.unwrap().unwrap();
@@ -43,7 +43,7 @@ impl ConsoleFixture {
         (app, codes)
     }
 
-    /// Logs in with a code.
+    /// Logs in as `a` with the password and then `code`.
     async fn enter(&self, code: &str) -> Result<(), LoginError> {
         let token = self.waits("a").await;
         self.subsystem::<Logins>()
@@ -52,6 +52,7 @@ impl ConsoleFixture {
             .map(drop)
     }
 
+    /// Completes the password step and returns the token of the login, which now awaits a code.
     async fn waits(&self, address: &str) -> Token {
         match self
             .subsystem::<Logins>()
@@ -60,7 +61,7 @@ impl ConsoleFixture {
             .unwrap()
         {
             LoginStep::Code(token) => token,
-            LoginStep::In(..) => panic!("no code is asked for"),
+            LoginStep::In(..) => panic!("expected a second-factor prompt"),
         }
     }
 }
@@ -80,7 +81,7 @@ async fn login_with_a_second_factor_needs_a_code() {
         )
         .await;
     assert!(matches!(wrong, Err(OpsError::WrongCode)), "{wrong:?}");
-    fixture.log_in("a").await; // Not asked for before it is confirmed.
+    fixture.log_in("a").await; // No code is required until enrollment is confirmed.
     let (app, _) = fixture.enrol(&actor).await;
     assert!(matches!(
         fixture.call(&actor, BeginSecondFactor).await,
@@ -88,7 +89,7 @@ async fn login_with_a_second_factor_needs_a_code() {
     ));
     assert!(
         fixture.call(&actor, ShowEnrolment).await.unwrap().is_none(),
-        "a confirmed secret is not shown again"
+        "a confirmed secret must not be shown again"
     );
 
     let token = fixture.waits("a").await;
@@ -99,14 +100,15 @@ async fn login_with_a_second_factor_needs_a_code() {
             .await
             .unwrap()
             .is_none(),
-        "the login is not complete without a code"
+        "the login should be incomplete without a code"
     );
     let code = app.code_at(fixture.now());
     let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
     assert!(
         matches!(replayed, Err(LoginError::WrongCode)),
-        "it was used to confirm: {replayed:?}"
+        "the enrollment code must not be reusable: {replayed:?}"
     );
+
     fixture.wait(30);
     let code = app.code_at(fixture.now());
     let (entered, _) = fixture
@@ -206,7 +208,8 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
         let wrong = fixture.subsystem::<Logins>().enter_code(&token, "12345", FROM).await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }
-    // The correct code is refused as well, even with the right password and from another address.
+
+    // The correct code is now rejected too, even after a new password login and from another IP address.
     let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
     let token = fixture.waits("a").await;
     let right = fixture
@@ -221,7 +224,8 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await
         .unwrap();
-    // Wrong codes are counted for their address, and a correct password does not reset the counter.
+
+    // Wrong codes count against their IP address, and a correct password does not reset the counter.
     fixture.authenticator.set_settings(auth::Settings {
         failures_per_address: 1,
         iterations: 4096,
@@ -233,7 +237,7 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
             .log_in("a", &password("secret"), elsewhere)
             .await
         else {
-            panic!("an administrator who has logged in from there is not refused");
+            panic!("an administrator who has logged in from this IP address should not be locked out");
         };
         let wrong = fixture
             .subsystem::<Logins>()
@@ -263,7 +267,7 @@ async fn confirmed_identity_expires() {
             .unwrap()
             .is_proven
     };
-    assert!(is_proven().await, "just logged in");
+    assert!(is_proven().await, "a new login should count as re-authentication");
     fixture.wait(601);
     assert!(!is_proven().await);
     let wrong = fixture
@@ -300,7 +304,7 @@ async fn confirmed_identity_expires() {
         proof_lasts: Duration::ZERO,
         ..ConsoleSettings::default()
     }));
-    assert!(!is_proven().await, "each time");
+    assert!(!is_proven().await, "a zero interval should always require re-authentication");
 }
 
 #[tokio::test]
@@ -382,7 +386,7 @@ async fn only_owners_remove_the_second_factor_of_others() {
         ..ListAuditLog::default()
     };
     let entries = fixture.call(&local(), page).await.unwrap().entries;
-    assert_eq!(entries.len(), 4, "those that were refused as well");
+    assert_eq!(entries.len(), 4, "rejected attempts should be audited too");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Secrets in the database: hidden property values, and the key outside of the database.
+//! Encryption and redaction of secret properties, and management of the encryption key.
 
 use std::sync::Arc;
 use testkit_ops::MemoryKeyStore;
@@ -25,7 +25,7 @@ const ANY: Check = Check {
     is_allowed: |text| !text.starts_with("no "),
 };
 
-/// A server on the same database with this key.
+/// Returns a node that shares the fixture's database but uses `key_store`.
 fn server_with(fixture: &Fixture, key_store: &MemoryKeyStore) -> Fixture {
     let definition = |name| testkit_ops::definition(name, Kind::Text(ANY), Value::Text(String::new()));
     fixture.with(|parts| {
@@ -49,7 +49,7 @@ fn text(text: &str) -> Value {
     Value::Text(text.to_owned())
 }
 
-/// All texts that operators, or readers of a copy of the database, can see.
+/// Concatenates everything visible to an administrator or to anyone with a copy of the database.
 async fn everything(fixture: &Fixture) -> String {
     let mut all = format!("{:?}", fixture.storage.properties().list().await.unwrap());
     all += &format!(
@@ -91,7 +91,7 @@ async fn secret_property_has_its_value_but_never_shows_it() {
     let fixture = server_with(&fixture, &key_store);
     assert!(
         key_store.load().unwrap().is_none(),
-        "there is no key before one is needed"
+        "the key should not be created until it is needed"
     );
     let set = fixture
         .call(&local(), SetProperty::of("ldap.password", SECRET))
@@ -117,12 +117,12 @@ async fn secret_property_has_its_value_but_never_shows_it() {
         .call(&local(), SetProperty::of("ldap.password", "no sesame"))
         .await;
     assert!(matches!(refused, Err(OpsError::BadValue { .. })), "{refused:?}");
-    // A misspelt name may belong to a secret as well.
+    // The value of a misspelled property could also be a secret.
     let refused = fixture
         .call(&local(), SetProperty::of("ldp.password", "lost sesame"))
         .await;
     assert!(matches!(refused, Err(OpsError::NoProperty { .. })), "{refused:?}");
-    // A form was sent back without changing the placeholder.
+    // Simulate a form submitted with the redaction placeholder unchanged.
     let refused = fixture
         .call(&local(), SetProperty::of("ldap.password", Audit::MASK))
         .await;
@@ -267,7 +267,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         .unwrap();
     let key = key_store.load().unwrap().unwrap();
 
-    // One server without the key, and one with a wrong key.
+    // One node has no key, and the other has the wrong one.
     for (other, words) in [
         (
             MemoryKeyStore::default(),
@@ -299,12 +299,12 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         assert_eq!((info.value, info.source), (text(""), PropertySource::Default));
         let refused = fixture.call(&local(), SetProperty::of("ldap.password", "x")).await;
         assert!(matches!(refused, Err(OpsError::Sealed(_))), "{refused:?}");
-        // The operator copies the key.
+        // The administrator copies the correct key to the node.
         other.store(&key).unwrap();
         assert_eq!(held(&fixture, "ldap.password").await, text(SECRET));
     }
 
-    // An attacker moves a ciphertext to another property, or changes it.
+    // An attacker copies a ciphertext to another property, or tampers with it.
     let stored = fixture.storage.properties();
     let sealed = stored.get(&Scope::Cluster, "ldap.password").await.unwrap().unwrap();
     let forged = |name, value| storage::NewValue {
@@ -341,7 +341,7 @@ async fn one_key_is_created_however_many_tasks_need_it_first() {
         let key = task.await.unwrap();
         assert!(
             Some(key) == key_store.load().unwrap(),
-            "every task has the key that is kept"
+            "every task should get the stored key"
         );
     }
 }
@@ -370,7 +370,7 @@ async fn lost_key_is_replaced_only_if_no_data_and_no_server_needs_it() {
     let missing = server(&next).find_or_create().await;
     assert!(
         matches!(missing, Err(cluster::secrets::SealError::Key(_))),
-        "another server may have it"
+        "the key must not be replaced implicitly, since another node may have it"
     );
     let registry = fixture.storage.cluster();
     let running = registry.register(&new_server()).await.unwrap();
@@ -403,9 +403,9 @@ async fn server_without_the_key_gets_it_from_another_node() {
     };
     let there = server_with(&fixture, &second);
     assert_eq!(held(&there, "ldap.password").await, text(SECRET));
-    assert!(second.load().unwrap() == first.load().unwrap(), "and keeps it");
+    assert!(second.load().unwrap() == first.load().unwrap(), "the fetched key should be stored");
 
-    // A node with another key does not help.
+    // A peer's key is not adopted if it is the wrong one.
     let wrong_key_store = MemoryKeyStore::default();
     wrong_key_store.store(&SecretKey::generate()).unwrap();
     let third = MemoryKeyStore {
@@ -428,7 +428,7 @@ async fn server_without_the_key_gets_it_from_another_node() {
     );
     assert!(third.load().unwrap().is_none());
 
-    // A lost key can be replaced once no data is left that it encrypted.
+    // A lost key can be replaced once no data encrypted with it remains.
     there
         .call(
             &local(),

@@ -1,4 +1,4 @@
-//! Senders that flood: warnings about them, and what local ones leave.
+//! Warnings about flooding senders, and cleanup after local spammers.
 
 use antispam::Antispam;
 use std::time::Duration;
@@ -42,7 +42,7 @@ async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_block
 
 const EVE: &str = "eve@localhost";
 
-/// A server on which Eve and Steve have each left a message and a contact request for Juliet.
+/// Starts a server on which Eve and Steve have each sent Juliet an offline message and a subscription request.
 async fn flooded() -> Harness {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
@@ -107,7 +107,7 @@ async fn to_stop_a_local_spammer_removes_what_an_ordinary_lock_leaves() {
                 .lock,
             Some(lock)
         );
-        assert_eq!(waiting_for_juliet(&harness).await, 1, "that of Steve");
+        assert_eq!(waiting_for_juliet(&harness).await, 1, "Steve's message should remain");
     }
 }
 

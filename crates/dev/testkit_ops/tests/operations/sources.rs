@@ -1,4 +1,4 @@
-//! Sources of accounts: their order, and who may change them.
+//! Authentication backends: ordering, validation and permissions.
 
 use auth_backends::{AccountSource, Answer, Person, SourceError};
 use base::settings::{Catalogue, Value};
@@ -9,7 +9,7 @@ use ops::{
 
 use crate::{Fixture, fixture, local};
 
-/// A source that has only Alice.
+/// A backend whose only user is Alice.
 struct OnlyAlice;
 
 #[router::async_trait]
@@ -26,14 +26,14 @@ impl AccountSource for OnlyAlice {
 }
 
 impl Fixture {
-    /// Gives `one.example` the source `staff`, which has only Alice.
+    /// Configures `one.example` with a backend named `staff`, whose only user is Alice.
     pub(crate) fn add_source_with_alice(&self) {
         self.sources
             .configure_with("one.example", vec![("staff", Box::new(OnlyAlice))]);
         self.authenticator.use_sources(self.sources.clone());
     }
 
-    /// Lets that source create the account of Alice.
+    /// Provisions Alice's account through the `staff` backend.
     pub(crate) async fn add_alice_by_source(&self) {
         let alice = "alice@one.example".parse().unwrap();
         assert_eq!(
@@ -74,7 +74,7 @@ async fn order(fixture: &Fixture) -> String {
     let sources = fixture.call(&local(), ListSources::default()).await.unwrap().sources;
     sources
         .into_iter()
-        .map(|source| source.name)
+        .map(|backend| backend.name)
         .collect::<Vec<_>>()
         .join(" ")
 }
@@ -130,7 +130,7 @@ async fn wrong_changes_are_refused_before_they_are_stored() {
         let refused = fixture.call(&local(), wrong).await.unwrap_err().to_string();
         assert!(refused.contains(expected), "{refused}");
     }
-    // A source of one's own would give access that outlasts the token.
+    // Adding a backend under the holder's control would grant access that outlives the token.
     let token = Actor::Token {
         name: "backup".into(),
         jid: "a@one.example".parse().unwrap(),

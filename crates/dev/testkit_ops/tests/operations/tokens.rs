@@ -20,7 +20,7 @@ use testkit_ops::grant;
 
 use crate::{administrator, fixture, local, password};
 
-/// A clock that the test sets.
+/// A clock that only advances when the test moves it. Holds Unix time in microseconds.
 #[derive(Debug)]
 struct ManualClock(AtomicI64);
 
@@ -167,7 +167,7 @@ async fn expiring_token_gives_no_rights_that_outlast_it() {
     for (place, refused) in refused.iter().enumerate() {
         assert!(matches!(refused, Some(OpsError::TokenExpires)), "{place}: {refused:?}");
     }
-    // An ordinary account has no rights on the server.
+    // Changes to ordinary accounts are allowed, because they grant no administrative access.
     fixture
         .call(
             &expiring,
@@ -210,7 +210,7 @@ async fn owners_create_tokens_only_for_themselves() {
         fixture.call(&local(), token_request("x", None)).await,
         Err(OpsError::TokenWithoutOwner)
     ));
-    // A local user names the owner; the token has no more permissions than the owner.
+    // The local CLI must name an owner, and the token is limited to that owner's role.
     let CreatedToken { token, .. } = fixture
         .call(&local(), token_request("x", Some("b@one.example")))
         .await
@@ -233,7 +233,7 @@ async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
     let (clock, fixture) = token_fixture().await;
     let CreatedToken { token, .. } = fixture.call(&owner(), token_request("x", None)).await.unwrap();
     let wrong = |number: u32| format!("hearth_{number:0>43}");
-    // A program with an old token counts once.
+    // An API client that keeps retrying one stale token counts as a single failure.
     for _ in 0..100 {
         let old = fixture.token_actor(&wrong(0), FROM).await;
         assert!(matches!(old, Err(TokenError::Wrong)), "{old:?}");
@@ -251,7 +251,7 @@ async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
     assert!(matches!(guessed, Err(TokenError::TooManyAttempts)), "{guessed:?}");
     assert!(
         fixture.token_actor(&token, FROM).await.is_ok(),
-        "a valid token always works"
+        "a valid token should still work"
     );
     let elsewhere = "192.0.2.8".parse().unwrap();
     assert!(matches!(

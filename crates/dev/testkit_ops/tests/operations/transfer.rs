@@ -50,7 +50,7 @@ async fn export_and_import_keep_keys_and_lock() {
     assert_eq!(to.call(&local(), page()).await.unwrap().records, records);
 }
 
-/// As the migrator of Prosody 0.12 writes them.
+/// The document matches the output of the Prosody 0.12 migrator.
 #[tokio::test]
 async fn imported_accounts_with_sha_1_keys_only_are_counted() {
     const DOCUMENT: &str = "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'>\
@@ -248,7 +248,7 @@ async fn locked_account_is_never_unlocked_during_its_import() {
         })
         .collect();
     let storage = fixture.storage.clone();
-    // Reads each account as soon as it exists.
+    // Race the import by reading each account as soon as it exists.
     let seen_open = tokio::spawn(async move {
         let mut open = Vec::new();
         for name in names {
@@ -292,7 +292,7 @@ fn debug_output_hides_passwords_and_keys() {
     let mut record: AccountRecord = serde_json::from_str(r#"{"jid":"a@b","password":"hunter2"}"#).unwrap();
     assert!(!format!("{record:?}").contains("hunter2"));
     record.derive(4096).unwrap();
-    assert_eq!(record.password, None, "the password is gone once there are keys");
+    assert_eq!(record.password, None, "deriving the keys should discard the password");
     let key = record.sha256.clone().unwrap().stored_key;
     assert!(!format!("{record:?}").contains(&key));
 }

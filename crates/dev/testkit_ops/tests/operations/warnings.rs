@@ -1,4 +1,4 @@
-//! Warnings, which each administrator can dismiss until they change.
+//! Health warnings. Each administrator can dismiss a warning until its content changes.
 
 use std::sync::{
     Arc, Mutex,
@@ -24,7 +24,7 @@ use crate::{
     permissions::of_one,
 };
 
-/// A server with prepared results of the health checks.
+/// A node with scripted health check results.
 #[derive(Default)]
 struct FakeServer {
     health: Mutex<HealthWarnings>,
@@ -92,7 +92,7 @@ async fn account(fixture: &ClusterFixture, name: &str, role: Role) -> Actor {
     administrator(&format!("{name}@one.example"), role)
 }
 
-/// The warnings that are not dismissed: ID and text.
+/// Returns the ID and text of each warning that `actor` has not dismissed.
 async fn shown(services: &Services, actor: &Actor) -> Vec<(String, String)> {
     let list = services.call(actor, ReadWarnings).await.unwrap().warnings.into_iter();
     let shown = list.filter(|warning| !warning.is_dismissed);
@@ -114,7 +114,7 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
     live.find(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
     let both = shown(&services, &olga).await;
     let texts: Vec<_> = both.iter().map(|(_, text)| text.as_str()).collect();
-    assert_eq!(texts, ["DNS: c", "DNS: b"], "the worst one is first");
+    assert_eq!(texts, ["DNS: c", "DNS: b"], "the most severe warning should come first");
 
     let (id, _) = &both[0];
     services
@@ -132,7 +132,7 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
     assert_eq!(shown(&services, &olga).await, both[1..]);
     assert_eq!(shown(&services, &rita).await, both);
     live.find(&[("bad", text!("d"))]);
-    assert_eq!(shown(&services, &olga).await.len(), 1, "it has changed");
+    assert_eq!(shown(&services, &olga).await.len(), 1, "a changed warning should reappear");
 
     let gone = services
         .call(&olga, DismissWarning { warning: id.clone() })

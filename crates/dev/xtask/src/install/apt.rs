@@ -1,4 +1,4 @@
-//! System-wide installation of Debian packages. This is the only installer that changes the host, so it needs consent.
+//! Installs Debian packages system-wide. This is the only installer that modifies the system, so it requires consent.
 
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -11,20 +11,21 @@ use crate::command;
 /// Whether the user has agreed to install system packages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Consent {
-    /// Prompt on the terminal, and fail without one.
+    /// Prompt the user, or fail if stdin is not a terminal.
     #[default]
     Ask,
     /// The user passed `--yes`.
     Given,
 }
 
-/// Installs the packages of missing programs, leaving their services stopped and disabled. Each pair has a program, or
-/// the absolute path of a file, and its package.
+/// Installs any missing packages, leaving their services stopped and disabled.
+///
+/// Each entry in `needed` pairs an executable name or absolute file path with the package that provides it.
 pub(crate) fn apt(needed: &[(&str, &str)], consent: Consent) -> Result<()> {
     apt_packages(&missing_packages(needed), consent)
 }
 
-/// The packages of the programs and files that are missing.
+/// Returns the packages whose executable or file is missing.
 pub(super) fn missing_packages<'a>(needed: &[(&str, &'a str)]) -> Vec<&'a str> {
     let missing = needed.iter().filter(|(program, _)| !is_installed(program));
     missing.map(|(_, package)| *package).collect()
@@ -43,14 +44,14 @@ pub(super) fn apt_packages(packages: &[&str], consent: Consent) -> Result<()> {
 
     println!("installing system packages: {names}");
     shell.args(["-c", include_str!("apt.sh"), "install"]).args(packages);
-    ensure!(command::succeeds(&mut shell)?, "cannot install {names}");
+    ensure!(command::succeeds(&mut shell)?, "failed to install {names}");
     Ok(())
 }
 
 fn ask(names: &str) -> Result<()> {
     ensure!(
         std::io::stdin().is_terminal(),
-        "system packages are missing: {names}\nInstall them, or pass --yes to let apt do it."
+        "missing system packages: {names}\nInstall them manually, or pass --yes to install them with apt."
     );
     eprintln!("These system packages are missing: {names}");
     eprint!("Install them and their dependencies with apt? Their services stay disabled. [y/N] ");
@@ -64,12 +65,14 @@ fn ask(names: &str) -> Result<()> {
     Ok(())
 }
 
-/// Servers are in /usr/sbin, which only root has in `PATH`. An absolute path replaces that directory.
+/// Looks in `PATH` and in `/usr/sbin`, which holds daemons but is only on root's `PATH`. Absolute paths are checked as
+/// is.
 fn is_installed(program: &str) -> bool {
     command::on_path(program).is_some() || Path::new("/usr/sbin").join(program).exists()
 }
 
-/// A shell as root. sudo asks for a password only on a terminal.
+/// Builds a root shell command, or returns `None` if apt or sudo is needed but missing. sudo may prompt for a password
+/// only on a terminal.
 fn root_shell() -> Option<Command> {
     command::on_path("apt-get")?;
     if command::output(Command::new("id").arg("-u")).ok()?.trim() == "0" {

@@ -1,4 +1,4 @@
-//! Prebuilt programs that Debian does not have, from conda-forge.
+//! Installs prebuilt tools from conda-forge when Debian does not package them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,19 +8,22 @@ use anyhow::{Context, Result};
 use super::install_once;
 use crate::command;
 
-/// Installs programs below `target/tools`, and returns their directory. Each pair has a program and its package, with
-/// the version: `("helm", "kubernetes-helm=4.2.0")`. The first program names the environment.
+/// Creates a conda environment under `target/tools` and returns its `bin` directory.
+///
+/// Each entry pairs an executable with a package spec, such as `("helm", "kubernetes-helm=4.2.0")`. The environment is
+/// named after the first executable.
 ///
 /// # Errors
-/// If they are not installed yet, and micromamba is missing or fails.
+///
+/// Fails if the packages need installing and micromamba is missing or reports an error.
 pub(crate) fn conda(target: &Path, needed: &[(&str, &str)]) -> Result<PathBuf> {
-    let (name, _) = needed.first().context("no program is named")?;
+    let (name, _) = needed.first().context("no packages specified")?;
     let environment = target.join("tools/conda").join(name);
     let packages: Vec<&str> = needed.iter().map(|(_, package)| *package).collect();
     install_once(&environment, &packages, || {
         let micromamba = command::on_path("micromamba");
-        let micromamba = micromamba.context("micromamba is missing: install it, so that it is in PATH")?;
-        // micromamba refuses an existing directory that is not an environment.
+        let micromamba = micromamba.context("micromamba not found; install it and add it to PATH")?;
+        // micromamba rejects an existing directory that is not an environment.
         std::fs::remove_dir(&environment)?;
         let mut create = Command::new(micromamba);
         redirect_home(&mut create, &target.join("tools/micromamba"))?;
@@ -31,8 +34,8 @@ pub(crate) fn conda(target: &Path, needed: &[(&str, &str)]) -> Result<PathBuf> {
     Ok(environment.join("bin"))
 }
 
-/// micromamba registers every environment in `~/.conda`, so it gets a private home directory. It still reads the user's
-/// mirror and proxy settings.
+/// Gives micromamba a private home directory so that it does not register environments in `~/.conda`, while keeping the
+/// user's mirror and proxy settings.
 fn redirect_home(micromamba: &mut Command, home: &Path) -> Result<()> {
     std::fs::create_dir_all(home)?;
     micromamba.env("HOME", home).env("MAMBA_ROOT_PREFIX", home.join("root"));

@@ -9,8 +9,8 @@ use anyhow::Result;
 use super::install_once;
 use crate::command;
 
-/// Smack in the version that Spark uses, the client for Openfire's REST API, and everything that they need.
-/// Maven adds nothing to this list.
+/// Smack (the version Spark uses), the Openfire REST API client and all of their dependencies. Maven does not resolve
+/// transitive dependencies here.
 const JAVA: &[&str] = &[
     "org.igniterealtime.smack:smack-core:4.5.0-rc1",
     "org.igniterealtime.smack:smack-extensions:4.5.0-rc1",
@@ -53,10 +53,10 @@ const JAVA: &[&str] = &[
     "org.javassist:javassist:3.20.0-GA",
     "org.slf4j:slf4j-api:1.8.0-beta2",
 ];
-/// Maven's goal that downloads libraries into a directory.
+/// The Maven goal that downloads artifacts into a directory.
 const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy";
 
-/// Downloads the Java libraries into `lib` below this directory.
+/// Downloads the libraries into the `lib` subdirectory of `java`.
 pub(super) fn install(java: &Path) -> Result<()> {
     install_once(java, JAVA, || {
         fs::write(java.join("pom.xml"), maven_project())?;
@@ -66,7 +66,7 @@ pub(super) fn install(java: &Path) -> Result<()> {
     })
 }
 
-/// A project with the list for [`MAVEN_COPY`]. On the command line, each library would need its own run of Maven.
+/// Renders a POM that lists the artifacts for [`MAVEN_COPY`], which would otherwise need one Maven run per artifact.
 fn maven_project() -> String {
     let items = JAVA.iter().map(|library| {
         let parts = ["groupId", "artifactId", "version"].into_iter().zip(library.split(':'));

@@ -1,7 +1,7 @@
-//! Obtains the external programs that tasks need.
+//! Installs the external tools that tasks depend on.
 //!
-//! Invariant: only functions that take a [`Consent`] change the host. All others run unprivileged and write only to the
-//! target directory, package caches and temporary directories.
+//! Invariant: only functions that take a [`Consent`] modify the system. All others run unprivileged and write only to
+//! the target directory, package caches and temporary directories.
 
 mod apt;
 mod cargo_tools;
@@ -27,10 +27,10 @@ pub(crate) use self::javascript::Node;
 pub(crate) use self::path::search_path;
 pub(crate) use self::prerequisite::{hint, provide};
 
-/// File in each directory that lists what was installed there.
+/// Stamp file that lists the packages installed in its directory.
 const INSTALLED_LIST: &str = "installed.txt";
 
-/// Installs what only the full test tier needs: system packages, large Python packages and Java libraries.
+/// Installs the full test tier's extra dependencies: system packages, large Python packages and Java libraries.
 pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
     system::install(consent)?;
     python::install_full_tier(target)?;
@@ -51,9 +51,9 @@ pub(crate) fn install_once(directory: &Path, wanted: &[&str], install: impl FnOn
     let names = wanted.join(", ");
     println!("installing {names} in {}", directory.display());
     if directory.exists() {
-        fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+        fs::remove_dir_all(directory).with_context(|| format!("failed to remove {}", directory.display()))?;
     }
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    install().with_context(|| format!("cannot install {names}"))?;
+    fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))?;
+    install().with_context(|| format!("failed to install {names}"))?;
     Ok(fs::write(&list, contents)?)
 }

@@ -1,4 +1,4 @@
-//! Program lookup, and the wrapper scripts in `target/tools/bin` that make programs runnable by name.
+//! Executable lookup, and the wrapper scripts in `target/tools/bin` that make tools runnable by name.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -9,18 +9,18 @@ use anyhow::{Context, Result};
 
 const WRAPPERS: &str = "tools/bin";
 
-/// `PATH` for tests and the local cluster: the wrappers, then the host's programs.
+/// Returns the `PATH` for tests and the local cluster, with the wrappers ahead of the system directories.
 pub(crate) fn search_path(target: &Path) -> Result<OsString> {
     let directories = std::iter::once(target.join(WRAPPERS)).chain(host_directories(target));
     Ok(std::env::join_paths(directories)?)
 }
 
-/// Finds one of the host's programs, ignoring the wrappers.
+/// Finds a system executable, ignoring the wrappers.
 pub(super) fn find(target: &Path, name: &str) -> Option<PathBuf> {
     find_all(target, name).next()
 }
 
-/// All of the host's programs with this name, in lookup order. An absolute path matches only itself.
+/// Returns all system executables called `name`, in lookup order. An absolute path matches only itself.
 pub(super) fn find_all(target: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
     host_directories(target)
         .into_iter()
@@ -34,7 +34,7 @@ fn host_directories(target: &Path) -> Vec<PathBuf> {
     directories
 }
 
-/// The entries of a directory; empty if it does not exist.
+/// Lists a directory, returning nothing if it does not exist.
 pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
     let entries = directory.read_dir().into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).collect()
@@ -78,7 +78,7 @@ esac
         self
     }
 
-    /// Makes `name` resolve to the program on [`search_path`]. Removes a wrapper that has become unnecessary.
+    /// Makes `name` resolve to the program on [`search_path`], removing a stale wrapper if none is needed.
     pub(super) fn expose(&self, target: &Path, name: &str) -> Result<()> {
         let file = target.join(WRAPPERS).join(name);
         if !self.setup.is_empty() || find(target, name).as_ref() != Some(&self.program) {
@@ -91,10 +91,10 @@ esac
         Ok(())
     }
 
-    /// Replaces the file atomically, because another task may be running it.
+    /// Writes the script atomically, because another task may be running it.
     pub(super) fn write(&self, file: &Path) -> Result<()> {
         let draft = file.with_extension(std::process::id().to_string());
-        fs::write(&draft, self.script()).with_context(|| format!("cannot write {}", draft.display()))?;
+        fs::write(&draft, self.script()).with_context(|| format!("failed to write {}", draft.display()))?;
         fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))?;
         Ok(fs::rename(draft, file)?)
     }

@@ -1,4 +1,4 @@
-//! The prerequisites of the default test tier.
+//! Maps each prerequisite of the default test tier to its installer.
 
 use std::path::Path;
 
@@ -8,8 +8,8 @@ use testenv::Prerequisite;
 use super::{javascript, programs, python};
 use crate::{manual, web_client};
 
-/// Finds the prerequisite on the host or installs it under `target`. Afterwards its programs are on
-/// [`search_path`](super::search_path), and further calls need no network.
+/// Locates the prerequisite on the system or installs it under `target`. On success, its executables are on
+/// [`search_path`](super::search_path) and later calls work offline.
 pub(crate) fn provide(prerequisite: Prerequisite, target: &Path) -> Result<()> {
     match prerequisite {
         Prerequisite::Postgres => programs::postgres(target),
@@ -29,7 +29,7 @@ pub(crate) fn provide(prerequisite: Prerequisite, target: &Path) -> Result<()> {
     }
 }
 
-/// How to install the prerequisite manually if [`provide`] fails.
+/// Returns manual installation instructions to show if [`provide`] fails.
 pub(crate) fn hint(prerequisite: Prerequisite) -> &'static str {
     match prerequisite {
         Prerequisite::Postgres => {
@@ -60,6 +60,6 @@ pub(crate) fn hint(prerequisite: Prerequisite) -> &'static str {
         Prerequisite::WebClient => {
             "Debian/Ubuntu: apt install npm; Fedora: dnf install nodejs-npm; macOS: brew install node"
         }
-        Prerequisite::Manual => "run `cargo xtask manual` with network access, so that it can install mdBook",
+        Prerequisite::Manual => "run `cargo xtask manual` with network access so that it can install mdBook",
     }
 }

@@ -1,6 +1,6 @@
-//! Database servers, the browser and utilities: the host's if it has them, otherwise unpacked Debian packages.
+//! Provides database servers, the browser and utilities, preferring system installations over unpacked Debian packages.
 //!
-//! Programs whose versions must match, such as Chromium and its driver, come from the same source.
+//! Tools whose versions must match, such as Chromium and its driver, always come from the same source.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::unpack::Unpacked;
 use crate::command;
 
 const POSTGRES: &[&str] = &["postgres", "initdb", "pg_isready", "psql", "pg_dump", "pg_basebackup"];
-/// Where the PGDG RPMs and Homebrew keep one directory per major version, and the prefix of its name.
+/// Parent directory and name prefix of the per-version directories used by the PGDG RPMs and Homebrew.
 const POSTGRES_LOCATIONS: &[(&str, &str)] = &[
     ("/usr", "pgsql-"),
     ("/opt/homebrew/opt", "postgresql@"),
@@ -49,11 +49,12 @@ pub(super) fn postgres(target: &Path) -> Result<()> {
     let unpacked = Unpacked::install(target, "postgresql", &["postgresql"])?;
     ensure!(
         Path::new("/usr/share/zoneinfo/UTC").exists(),
-        "PostgreSQL needs the host's time zone database: install tzdata"
+        "PostgreSQL requires the system time zone database; install tzdata"
     );
     let directory = newest_version(entries(&unpacked.root.join("usr/lib/postgresql")), "")
-        .context("the packages contain no PostgreSQL server")?;
-    // LLVM is not unpacked. PostgreSQL disables JIT if this module is absent, but fails queries if it cannot load it.
+        .context("no PostgreSQL server found in the unpacked packages")?;
+    // LLVM is not unpacked. PostgreSQL disables JIT if this module is absent, but queries fail if it is present and
+    // cannot be loaded.
     let jit = directory.join("lib/llvmjit.so");
     if jit.exists() {
         fs::remove_file(jit)?;
@@ -62,7 +63,7 @@ pub(super) fn postgres(target: &Path) -> Result<()> {
     for name in POSTGRES {
         let mut program = directory.join("bin").join(name);
         if !program.exists() {
-            // The host already has the client package of this version.
+            // apt skipped the client package because this version is already installed.
             program = Path::new("/").join(program.strip_prefix(&unpacked.root)?);
         }
         unpacked.wrapper(program)?.expose(target, name)?;
@@ -70,7 +71,7 @@ pub(super) fn postgres(target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The first directory on the host that has all PostgreSQL programs.
+/// Returns the first system directory that contains all required PostgreSQL binaries.
 fn host_postgres(target: &Path) -> Option<PathBuf> {
     let on_path =
         find_all(target, "postgres").filter_map(|server| Some(server.canonicalize().ok()?.parent()?.to_owned()));
@@ -87,7 +88,7 @@ fn host_postgres(target: &Path) -> Option<PathBuf> {
         .find(|directory| POSTGRES.iter().all(|name| directory.join(name).is_file()))
 }
 
-/// The directory whose name is the prefix followed by the highest number.
+/// Returns the directory with the highest version number after `prefix`.
 fn newest_version(directories: Vec<PathBuf>, prefix: &str) -> Option<PathBuf> {
     let versions = directories.into_iter().filter_map(|directory| {
         let version: u32 = directory.file_name()?.to_str()?.strip_prefix(prefix)?.parse().ok()?;
@@ -109,7 +110,7 @@ pub(super) fn mariadb(target: &Path) -> Result<()> {
         .wrapper("usr/sbin/mariadbd")?
         .prepend(&basedir)
         .expose(target, "mariadbd")?;
-    // COMPAT(MariaDB, 10.11): this script splits its base directory at spaces, so it gets a relative one.
+    // COMPAT(MariaDB, 10.11): this script breaks on spaces in the base directory, so pass a relative path.
     unpacked
         .wrapper("usr/bin/mariadb-install-db")?
         .current_dir(&unpacked.root)
@@ -122,7 +123,7 @@ pub(super) fn mariadb(target: &Path) -> Result<()> {
 }
 
 pub(super) fn chromium(target: &Path) -> Result<()> {
-    // Chromium keeps crash reports in ~/.config, whatever its profile directory is.
+    // Chromium writes crash reports to `~/.config` regardless of its profile directory.
     let config = target.join("tools/chromium-config");
     let find_unconfined = |name| find_all(target, name).find(|program| !is_snap(program));
     if let Some(browser) = BROWSERS.iter().copied().find_map(find_unconfined)
@@ -136,7 +137,7 @@ pub(super) fn chromium(target: &Path) -> Result<()> {
 
     let unpacked = Unpacked::install(target, "chromium", CHROMIUM_PACKAGES)?;
     fs::write(unpacked.root.join("fonts.conf"), include_str!("fonts.conf"))?;
-    // Debian's launcher script in usr/bin has absolute paths.
+    // Bypass Debian's launcher script in `usr/bin`, which hardcodes absolute paths.
     unpacked
         .wrapper("usr/lib/chromium/chromium")?
         .env("FONTCONFIG_PATH", &unpacked.root)
@@ -145,14 +146,14 @@ pub(super) fn chromium(target: &Path) -> Result<()> {
     unpacked.wrapper("usr/bin/chromedriver")?.expose(target, "chromedriver")
 }
 
-/// Whether this is a snap or Ubuntu's stub script for one. A snap cannot read the tests' temporary directories.
+/// Returns whether this is a snap or Ubuntu's stub script for one. Snaps cannot read the tests' temporary directories.
 fn is_snap(program: &Path) -> bool {
     let is_small = program.metadata().is_ok_and(|file| file.len() < 64 * 1024);
     let is_stub = is_small && fs::read_to_string(program).is_ok_and(|script| script.contains("/snap/bin/"));
     is_stub || program.canonicalize().is_ok_and(|file| file.ends_with("snap"))
 }
 
-/// Provides a program that needs only shared libraries.
+/// Provides a tool that has no runtime dependencies other than shared libraries.
 pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     if expose_from_host(target, &[name])? {
         return Ok(());
@@ -161,7 +162,7 @@ pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)
 }
 
-/// Selects the host's programs; false unless it has all of them.
+/// Exposes the named system executables, or returns `false` if any of them is missing.
 fn expose_from_host(target: &Path, names: &[&str]) -> Result<bool> {
     let programs: Vec<PathBuf> = names.iter().filter_map(|name| find(target, name)).collect();
     if programs.len() < names.len() {

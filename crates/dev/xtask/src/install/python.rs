@@ -14,7 +14,7 @@ const ENVIRONMENT: &str = "tools/python";
 const DEFAULT_TIER: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.17.0", "standardwebhooks==1.4.2"];
 const FULL_TIER: &[&str] = &["aioice==0.15.1", "aiortc==1.17.2", "slidge==0.4.2"];
 
-/// Installs the default tier's client libraries, and provides `python3` if the host has none.
+/// Installs the default tier's client libraries, and provides `python3` if the system lacks it.
 pub(super) fn install(target: &Path) -> Result<()> {
     let environment = target.join(ENVIRONMENT);
     install_environment(target, &environment, DEFAULT_TIER)?;
@@ -22,7 +22,7 @@ pub(super) fn install(target: &Path) -> Result<()> {
     Wrapper::new(python).expose(target, "python3")
 }
 
-/// Adds the full tier's packages. They have their own list, so switching tiers reinstalls nothing.
+/// Adds the full tier's packages. They have their own stamp file, so switching tiers reinstalls nothing.
 pub(super) fn install_full_tier(target: &Path) -> Result<()> {
     install(target)?;
     let environment = target.join(ENVIRONMENT);
@@ -43,12 +43,13 @@ pub(super) fn install_environment(target: &Path, environment: &Path, packages: &
     })
 }
 
-/// Debian's python3 contains `venv`, but not `ensurepip`, which it needs.
+/// Returns whether the system Python can create virtual environments. Debian's `python3` ships `venv` without the
+/// `ensurepip` module it depends on.
 pub(super) fn has_venv() -> bool {
     command::output(Command::new("python3").args(["-c", "import venv, ensurepip"])).is_ok()
 }
 
-/// Creates a virtual environment on a host that lacks pip, or Python altogether.
+/// Creates a virtual environment on a system that lacks pip, or Python altogether.
 fn create_from_debian(target: &Path, environment: &Path) -> Result<()> {
     let python = environment.join("bin/python");
     let venv = ["-m", "venv", "--without-pip"];
@@ -59,7 +60,7 @@ fn create_from_debian(target: &Path, environment: &Path) -> Result<()> {
         let base = unpacked.root.join("python3");
         unpacked.wrapper("usr/bin/python3")?.write(&base)?;
         command::output(Command::new(base).args(venv).arg(environment))?;
-        // Python detects the environment from the path it was started by, so the wrapper runs the link in there.
+        // Python detects a virtual environment from its invocation path, so run the symlink inside the environment.
         unpacked.wrapper(environment.join("bin/python3"))?.write(&python)?;
     }
 

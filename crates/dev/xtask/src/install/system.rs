@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::apt::{self, Consent};
 use super::python;
 
-/// Programs and paths, each with the package that contains it.
+/// Required executables and paths, each with the package that provides it.
 const NEEDED: &[(&str, &str)] = &[
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/python3/dist-packages/aioxmpp", "python3-aioxmpp"),
@@ -19,7 +19,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("chromium", "chromium"),
     ("curl", "curl"),
     ("dnsmasq", "dnsmasq-base"),
-    // Slidge needs its library.
+    // Slidge needs libmagic.
     ("file", "file"),
     ("go-sendxmpp", "go-sendxmpp"),
     ("haproxy", "haproxy"),
@@ -45,7 +45,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("turnserver", "coturn"),
 ];
 
-/// Installs missing packages.
+/// Installs whichever required packages are missing.
 pub(super) fn install(consent: Consent) -> Result<()> {
     let mut missing = apt::missing_packages(NEEDED);
     if !has_postgresql() {
@@ -57,7 +57,7 @@ pub(super) fn install(consent: Consent) -> Result<()> {
     apt::apt_packages(&missing, consent)
 }
 
-/// Debian has a directory for each version, none of them in `PATH`.
+/// Looks for PostgreSQL in Debian's per-version directories, which are not on `PATH`.
 fn has_postgresql() -> bool {
     let versions = Path::new("/usr/lib/postgresql")
         .read_dir()

@@ -1,7 +1,7 @@
 //! Unpacks Debian packages under `target/tools` without root.
 //!
-//! apt uses the host's sources, keys and package status, but private lists and caches. It therefore verifies signatures
-//! as usual and downloads only the dependencies that the host lacks. No maintainer script runs.
+//! apt uses the system's sources, keys and package status, but private lists and caches. It therefore verifies
+//! signatures as usual and downloads only the missing dependencies. Maintainer scripts are not run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ use super::install_once;
 use super::path::{Wrapper, entries};
 use crate::command;
 
-/// Prefixes of dependencies to leave out. The C library must match the host's dynamic loader. The others are large and
-/// only serve JIT compilation, GPU rendering, desktops or service management.
+/// Name prefixes of dependencies to skip. The C library must match the system's dynamic loader, and the rest are large
+/// and needed only for JIT compilation, GPU rendering, desktops or service management.
 const LEFT_OUT: &[&str] = &[
     "adwaita-icon-theme",
     "libc-",
@@ -27,7 +27,7 @@ const LEFT_OUT: &[&str] = &[
     "systemd",
 ];
 
-/// A directory with the contents of some packages and their missing dependencies.
+/// A directory tree containing unpacked packages and their missing dependencies.
 pub(super) struct Unpacked {
     pub(super) root: PathBuf,
 }
@@ -51,7 +51,7 @@ impl Unpacked {
         Ok(Self { root })
     }
 
-    /// A wrapper that runs a program with the unpacked libraries. A relative path starts at the root.
+    /// Creates a wrapper that runs `program` with the unpacked libraries. Relative paths are resolved against `root`.
     pub(super) fn wrapper(&self, program: impl AsRef<Path>) -> Result<Wrapper> {
         let program = self.root.join(program);
         ensure!(program.is_file(), "{} does not exist", program.display());
@@ -110,9 +110,9 @@ Acquire::Retries "3";
 "#,
         state = state.display()
     );
-    fs::write(state.join("apt.conf"), settings).context("cannot configure apt")?;
+    fs::write(state.join("apt.conf"), settings).context("failed to configure apt")?;
 
-    // One broken third-party source fails the update, although the other lists are usable.
+    // A single broken third-party source fails the update, even though the other lists are usable.
     if let Err(error) = command::output(apt_get(state).arg("update")) {
         println!("warning: {error:#}");
     }
@@ -121,12 +121,12 @@ Acquire::Retries "3";
 
 fn apt_get(state: &Path) -> Command {
     let mut apt = Command::new("apt-get");
-    // Unlike APT_CONFIG, this file is read after the host's configuration, so it can clear the host's hooks.
+    // Unlike `APT_CONFIG`, this file is read after the system configuration, so it can clear the system's hooks.
     apt.arg("--config-file").arg(state.join("apt.conf"));
     apt
 }
 
-/// The packages to download, from the output of `apt-get install --simulate`.
+/// Extracts the packages to download from the output of `apt-get install --simulate`.
 fn planned_packages(plan: &str) -> Vec<&str> {
     plan.lines()
         .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())

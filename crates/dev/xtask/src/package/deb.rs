@@ -1,4 +1,4 @@
-//! The Debian package, made by cargo-deb from the files in `docker/debian`.
+//! Builds the Debian package with cargo-deb, using the files in `docker/debian`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,11 @@ use crate::command::{self, cargo};
 use crate::install;
 
 const CARGO_DEB: &str = "cargo-deb@3.8.0";
-/// The project has no mail address. Who publishes packages names one in `DEBEMAIL`, as for Debian's own tools.
-const MAINTAINER: &str = "The authors of Hearth";
+/// The project has no email address, so the packager supplies one in `DEBEMAIL`, as with Debian's own tools.
+const MAINTAINER: &str = "The Hearth authors";
 
-/// Changes for Debian Policy §12: documents are compressed, and `copyright` refers to the system's copy of the licence.
+/// Shell script that applies Debian Policy §12: documentation is compressed, and `copyright` refers to the system copy
+/// of the license.
 const APPLY_POLICY: &str = "
 cd usr/share
 rm doc/hearth/LICENSE
@@ -23,14 +24,14 @@ gzip -9n doc/hearth/changelog doc/hearth/*.txt man/man1/*
 mv zsh/site-functions zsh/vendor-completions
 ";
 
-/// Writes the package, and returns its path.
+/// Builds the package and returns its path.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let directory = stage.target.join("packaging/deb");
     create_empty(&directory)?;
     copy(&command::root().join("docker/debian/."), &directory)?;
     copy(&stage.directory, &directory.join("usr"))?;
     command::output(Command::new("sh").args(["-ec", APPLY_POLICY]).current_dir(&directory))?;
-    // For Debian, a tilde marks a version that comes before the release.
+    // Debian marks prereleases with a tilde, which sorts before the final release.
     let version = format!("{}-1", stage.version.replace('-', "~"));
     let maintainer = format!("{MAINTAINER} <{}>", std::env::var("DEBEMAIL").unwrap_or_default());
     fs::write(directory.join("changelog"), changelog(&version, &maintainer)?)?;
@@ -41,7 +42,7 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
         .output
         .join(format!("hearth_{version}_{}.deb", stage.architecture));
     let mut pack = Command::new(cargo_deb(&stage.target)?);
-    // The system's xz is many times faster than the one in an unoptimised cargo-deb.
+    // The system xz is many times faster than the one in a debug build of cargo-deb.
     pack.args(["--no-build", "--no-strip", "--compress-system"])
         .args(["--deb-version", &version, "--maintainer", &maintainer, "--output"])
         .arg(&package);
@@ -49,26 +50,26 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// Manifest of a crate without code. The real crate cannot name the files, because Cargo's target directory can be
-/// anywhere.
+/// Renders the manifest for a dummy crate. The real manifest cannot list the assets, because Cargo's target directory
+/// can be anywhere.
 fn manifest(version: &str, settings: &str) -> String {
     format!(
         "workspace = {{}}\nlib.path = \"none.rs\"\n\n\
          [package]\nname = \"hearth\"\nversion = \"{version}\"\nedition = \"2024\"\nlicense = \"Apache-2.0\"\n\
-         description = \"XMPP chat server with clustering built in\"\n\n{settings}"
+         description = \"XMPP chat server with built-in clustering\"\n\n{settings}"
     )
 }
 
-/// The changelog of the packaging, which Debian requires in its own format.
+/// Renders the packaging changelog that Debian requires.
 fn changelog(version: &str, maintainer: &str) -> Result<String> {
     let date = command::output(Command::new("date").args(["--utc", "--rfc-email"]))?;
     Ok(format!(
-        "hearth ({version}) stable; urgency=medium\n\n  * The file changelog.gz lists the changes.\n\n \
+        "hearth ({version}) stable; urgency=medium\n\n  * See changelog.gz for the list of changes.\n\n \
          -- {maintainer}  {date}"
     ))
 }
 
-/// Installs cargo-deb. No registry has a recent one that is prebuilt.
+/// Builds cargo-deb from source, since no registry offers a recent prebuilt version.
 fn cargo_deb(target: &Path) -> Result<PathBuf> {
     let directory = target.join("tools/cargo-deb");
     install::install_once(&directory, &[CARGO_DEB], || {

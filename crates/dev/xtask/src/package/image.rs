@@ -1,6 +1,6 @@
-//! The container image. `docker/Dockerfile` is its recipe, and this module collects its files.
+//! Assembles the container image's files and builds the image from `docker/Dockerfile`.
 //!
-//! The image has no base image. The C library and the root certificates come from the Debian system that builds it.
+//! There is no base image: the C library and the CA certificates are copied from the Debian build machine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use super::stage::Stage;
 use super::{copy, create_empty};
 use crate::command;
 
-/// Parts of the stage that the image needs. It has no use for man pages and completions.
+/// Staged paths to include in the image. Man pages and shell completions are omitted.
 const STAGED: &[&str] = &["bin/hearth", "share/hearth", "share/doc/hearth"];
-/// Public root certificates. The machine's own bundle may have private ones, too.
+/// Public root CAs. We avoid the machine's own bundle, which may also contain private CAs.
 const ROOT_CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
-/// Small files of the image. The user has the number that the Dockerfile and the Helm chart name.
+/// Paths and contents of the image's system files. The UID must match the Dockerfile and the Helm chart.
 const TEXTS: &[(&str, &str)] = &[
     (
         "etc/passwd",
@@ -26,7 +26,7 @@ const TEXTS: &[(&str, &str)] = &[
     ("etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n"),
 ];
 
-/// Builds the image, and writes it into an archive for `docker load` and `podman load`.
+/// Builds the image and exports it as an archive for `docker load` or `podman load`.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let work = stage.target.join("packaging/image");
     create_empty(&work)?;
@@ -40,21 +40,22 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     };
     let name = format!("localhost/hearth:{}", stage.version);
     let mut build = buildah();
-    // Buildah leaves the health check out of the format `oci`.
+    // Use the Docker format, because Buildah drops the health check from OCI images.
     build.args(["build", "--format", "docker", "--isolation", "chroot", "--tag", &name]);
     build.args(["--build-context", "files=files", "--file"]);
     command::output(build.arg(command::root().join("docker/Dockerfile")).arg("files"))?;
     command::output(buildah().args(["push", &name, &format!("docker-archive:image.tar:{name}")]))?;
-    // Some files in the storage belong to the user of the image, and only Buildah may delete them.
+    // Some files in the image store are owned by the container user, so only Buildah can delete them.
     command::output(buildah().args(["rmi", "--all"]))?;
-    // Not compressed, because the Podman of Debian 12 could not load that.
+    // Leave the archive uncompressed so that Debian 12's Podman can load it.
     let archive = format!("hearth-{}-linux-{}.image.tar", stage.version, stage.architecture);
     let archive = stage.output.join(archive);
     fs::rename(work.join("image.tar"), &archive)?;
     Ok(archive)
 }
 
-/// Writes the Dockerfile's stage `files` into a directory: the root file system in `system`, and an empty `data`.
+/// Populates `directory` for the Dockerfile's `files` stage, with the root filesystem in `system` and an empty `data`
+/// directory.
 pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
     let root = directory.join("system");
     fs::create_dir_all(directory.join("data"))?;
@@ -69,7 +70,7 @@ pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
         write(&root.join(path), text)?;
     }
     write(&root.join("etc/ssl/certs/ca-certificates.crt"), &root_certificates()?)?;
-    // Scanners for vulnerabilities read the system's name and the versions of its packages.
+    // Include the OS release and package versions for vulnerability scanners.
     copy_from_system("/etc/os-release", &root)?;
     let native = stage.architecture;
     for (package, architecture) in [("ca-certificates", "all"), ("libc6", native), ("libgcc-s1", native)] {
@@ -78,12 +79,12 @@ pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
             command::output(Command::new("dpkg-query").args(["--status", &format!("{package}:{architecture}")]))?;
         write(&root.join("var/lib/dpkg/status.d").join(package), &status)?;
     }
-    // The builder's umask must not hide files from the user of the image.
+    // Make everything readable by the container user, regardless of the build's umask.
     command::output(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(directory)).map(drop)
 }
 
 fn root_certificates() -> Result<String> {
-    let files = fs::read_dir(ROOT_CERTIFICATES).context("the image needs Debian's package ca-certificates")?;
+    let files = fs::read_dir(ROOT_CERTIFICATES).context("building the image requires Debian's ca-certificates package")?;
     let mut certificates = Vec::new();
     for file in files {
         certificates.push(fs::read_to_string(file?.path())?);
@@ -98,5 +99,5 @@ fn copy_from_system(path: &str, root: &Path) -> Result<()> {
 
 fn write(path: &Path, text: &str) -> Result<()> {
     fs::create_dir_all(path.parent().unwrap_or(path))?;
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+    fs::write(path, text).with_context(|| format!("failed to write {}", path.display()))
 }

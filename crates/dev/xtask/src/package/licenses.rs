@@ -1,7 +1,8 @@
-//! The list of the software of others in a release, with the texts that its licences require.
+//! Generates the third-party license notices for a release.
 //!
-//! Cargo names the crates in the program, and `docker/licenses/javascript.txt` the packages in the chat client and the
-//! manual. The texts are the files that each of them comes with, so they have the right copyright notices.
+//! Cargo supplies the list of crates linked into the binary, and `docker/licenses/javascript.txt` lists the packages in
+//! the web client and the manual. License texts are taken from each component's own files to preserve their copyright
+//! notices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -17,24 +18,24 @@ use crate::install;
 
 const PREFACE: &str = include_str!("../../../../../docker/licenses/preface.txt");
 const JAVASCRIPT: &str = include_str!("../../../../../docker/licenses/javascript.txt");
-/// Debian's copy of the licence of libomemo.js. Converse.js contains that library without the text.
+/// Debian's copy of the license for libomemo.js, which Converse.js bundles without the license text.
 const GPL: &str = "/usr/share/common-licenses/GPL-3";
 
 /// A crate or an npm package.
 struct Component {
     /// Name and version.
     name: String,
-    /// Licence that its manifest declares.
+    /// The license declared in the manifest.
     license: String,
     directory: PathBuf,
 }
 
-/// Text of `third-party-licenses.txt`. `manual` is the directory of the built manual.
+/// Renders `third-party-licenses.txt`. `manual` is the directory containing the built manual.
 pub(super) fn text(target: &Path, manual: &Path) -> Result<String> {
     let mut list = format!("{PREFACE}\n");
     let mut files = vec![("libomemo.js".to_owned(), PathBuf::from(GPL))];
     let fonts = license_files(&manual.join("fonts"))?.into_iter();
-    files.extend(fonts.map(|file| ("fonts of the manual".to_owned(), file)));
+    files.extend(fonts.map(|file| ("fonts used in the manual".to_owned(), file)));
     for component in crates()?.into_iter().chain(npm_packages(target)?) {
         writeln!(list, "{}: {}", component.name, component.license)?;
         let own = license_files(&component.directory)?.into_iter();
@@ -42,7 +43,7 @@ pub(super) fn text(target: &Path, manual: &Path) -> Result<String> {
     }
     let mut users_by_text: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (name, file) in files {
-        let bytes = fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        let bytes = fs::read(&file).with_context(|| format!("failed to read {}", file.display()))?;
         let text = String::from_utf8_lossy(&bytes).replace('\r', "");
         users_by_text.entry(text.trim().to_owned()).or_default().insert(name);
     }
@@ -54,7 +55,7 @@ pub(super) fn text(target: &Path, manual: &Path) -> Result<String> {
     Ok(list)
 }
 
-/// Crates of others in the program for this machine.
+/// Returns the third-party crates linked into the binary on this platform.
 fn crates() -> Result<Vec<Component>> {
     let mut tree = cargo(["tree", "--locked", "-p", "hearth", "--prefix", "none"]);
     let tree = command::output(tree.args(["--edges", "normal,no-proc-macro"]))?;
@@ -63,9 +64,9 @@ fn crates() -> Result<Vec<Component>> {
     let metadata: Value = serde_json::from_str(&metadata)?;
     let mut crates = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        let manifest = Path::new(package["manifest_path"].as_str().context("a crate has no manifest")?);
+        let manifest = Path::new(package["manifest_path"].as_str().context("crate has no manifest path")?);
         let component = Component::of(package, manifest);
-        // The lines of our own crates end with their directory, so they do not match.
+        // `cargo tree` appends the path to workspace crates, so those never match.
         if used.contains(component.name.as_str()) {
             crates.push(component);
         }
@@ -73,7 +74,7 @@ fn crates() -> Result<Vec<Component>> {
     Ok(crates)
 }
 
-/// The packages of `javascript.txt`. Downloads them once.
+/// Returns the packages listed in `javascript.txt`, downloading them on first use.
 fn npm_packages(target: &Path) -> Result<Vec<Component>> {
     let packages: Vec<&str> = javascript().collect();
     let directory = target.join("tools/licenses");
@@ -106,20 +107,20 @@ fn javascript() -> impl Iterator<Item = &'static str> {
 }
 
 impl Component {
-    /// Reads a description by Cargo or npm, which have the same fields.
+    /// Parses Cargo or npm package metadata, which use the same field names.
     fn of(package: &Value, manifest: &Path) -> Self {
         let field = |name: &str| package[name].as_str();
         Self {
             name: [field("name"), field("version")]
                 .map(Option::unwrap_or_default)
                 .join(" v"),
-            license: field("license").unwrap_or("see its text").to_owned(),
+            license: field("license").unwrap_or("see license text").to_owned(),
             directory: manifest.with_file_name(""),
         }
     }
 }
 
-/// Licences and notices in a directory and below it, where crates have the C libraries that they bundle.
+/// Finds license and notice files, searching recursively to cover vendored C libraries.
 fn license_files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in directory.read_dir()? {
@@ -148,7 +149,7 @@ fn is_license_file(lowercase_name: &str) -> bool {
 mod tests {
     #[test]
     fn the_list_is_for_the_chat_client_that_is_packed() {
-        let listed = super::javascript().next().expect("a package");
+        let listed = super::javascript().next().expect("package list is empty");
         let packed = include_str!("../../../../../web/converse.js.txt");
         assert!(
             packed.contains(&format!("\n{listed} ")),

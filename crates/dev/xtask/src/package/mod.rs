@@ -1,6 +1,6 @@
-//! `cargo xtask package`: builds the files of a release in `target/package`, and tests them on request.
+//! `cargo xtask package`: builds the release artifacts in `target/package` and optionally tests them.
 //!
-//! All artefacts are made from one directory tree, the [`Stage`], so that they have the same contents.
+//! All artifacts are built from one directory tree, the [`Stage`], so their contents are identical.
 
 mod deb;
 mod image;
@@ -20,31 +20,31 @@ use crate::command;
 use crate::install::{self, Consent};
 use crate::metadata::Metadata;
 
-/// Functions that each write one file into the output directory, and return its path.
+/// Each builder writes one artifact to the output directory and returns its path.
 const ARTEFACTS: &[fn(&Stage) -> Result<PathBuf>] = &[deb::build, tarball::build, image::build];
 
-/// Programs that build the artefacts, each with its Debian package.
+/// Executables needed to build the artifacts, each with its Debian package.
 const PACKAGING_TOOLS: &[(&str, &str)] = &[
     ("buildah", "buildah"),
     ("dpkg-shlibdeps", "dpkg-dev"),
     ("xz", "xz-utils"),
 ];
 
-/// Options of the command line.
+/// Arguments for `cargo xtask package`.
 #[derive(Default)]
 pub(crate) struct Options {
-    /// Program to pack instead of a new release build.
+    /// Existing binary to package instead of compiling a release build.
     binary: Option<PathBuf>,
-    /// Directory for the files of the container image, which `docker/Dockerfile` needs instead of the artefacts.
+    /// If set, only the container image's files are written, to this directory. Used by `docker/Dockerfile`.
     image_files: Option<PathBuf>,
-    /// Parts to test. None without `--test`.
+    /// Test suites to run. Empty without `--test`.
     parts: Vec<&'static test::Part>,
     /// Whether missing system packages may be installed without asking.
     consent: Consent,
 }
 
 impl Options {
-    /// Parses the words after `package`; `None` if they are wrong.
+    /// Parses the arguments after `package`, returning `None` if they are invalid.
     pub(crate) fn parse(words: &[&str]) -> Option<Self> {
         let mut options = Self::default();
         let mut words = words.iter().copied().peekable();
@@ -64,7 +64,8 @@ impl Options {
     }
 }
 
-/// Builds the artefacts, unless only parts are tested that need none, and runs the tests; true if none fails.
+/// Builds the artifacts, runs the selected test suites and returns whether they passed. The build is skipped if suites
+/// are selected but none of them needs it.
 pub(crate) fn package(options: &Options) -> Result<bool> {
     let target = Metadata::read(&["--locked"])?.target_directory;
     let mut program = options.binary.clone();
@@ -72,7 +73,7 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
         image::collect_files(&Stage::build(&target, program.as_deref())?, directory)?;
         return Ok(true);
     }
-    // First, so that a missing tool does not show only after the long build.
+    // Install the test tools first so that a missing one is reported before the long build.
     let path = test::install_tools(&options.parts, &target, options.consent)?;
     if options.parts.is_empty() || options.parts.iter().any(|part| part.needs_artefacts) {
         install::apt(PACKAGING_TOOLS, options.consent)?;
@@ -86,7 +87,7 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
     test::run(&options.parts, &path, program.as_deref())
 }
 
-/// Writes all artefacts, and `SHA256SUMS` with their checksums.
+/// Builds all artifacts and writes their checksums to `SHA256SUMS`.
 fn pack(stage: &Stage) -> Result<()> {
     create_empty(&stage.output)?;
     let mut checksums = Command::new("sha256sum");
@@ -99,16 +100,16 @@ fn pack(stage: &Stage) -> Result<()> {
     Ok(fs::write(stage.output.join("SHA256SUMS"), checksums)?)
 }
 
-/// Creates a directory. If it exists, its contents are deleted.
+/// Creates an empty directory, deleting any existing contents.
 fn create_empty(directory: &Path) -> Result<()> {
     if directory.exists() {
-        fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+        fs::remove_dir_all(directory).with_context(|| format!("failed to remove {}", directory.display()))?;
     }
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))
+    fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))
 }
 
-/// Copies a file, or a directory with its contents. Creates the parent of the copy.
-fn copy(source: &Path, copy: &Path) -> Result<()> {
-    fs::create_dir_all(copy.parent().unwrap_or(copy))?;
-    command::output(Command::new("cp").arg("-RL").arg(source).arg(copy)).map(drop)
+/// Recursively copies a file or directory, creating the destination's parent if necessary.
+fn copy(source: &Path, destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination.parent().unwrap_or(destination))?;
+    command::output(Command::new("cp").arg("-RL").arg(source).arg(destination)).map(drop)
 }

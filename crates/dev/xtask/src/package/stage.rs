@@ -1,4 +1,4 @@
-//! The directory tree from which all artefacts are made.
+//! The staging tree from which all artifacts are built.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,16 +10,16 @@ use super::{copy, create_empty, licenses};
 use crate::command::{self, cargo};
 use crate::{manual, web_client};
 
-/// Options of `strip`, as Debian's tools use it.
+/// The `strip` options that Debian's tools use.
 const STRIP: [&str; 2] = ["--remove-section=.comment", "--remove-section=.note"];
-/// Shells, each with the directory below `share` and the file in which it looks for the completions.
+/// Shell completion locations, as `(shell, directory under share, file name)`.
 const COMPLETIONS: [(&str, &str, &str); 3] = [
     ("bash", "bash-completion/completions", "hearth"),
     ("fish", "fish/vendor_completions.d", "hearth.fish"),
     ("zsh", "zsh/site-functions", "_hearth"),
 ];
 
-/// Files and directories of `docker/` that operators need.
+/// Files and directories in `docker/` that ship as deployment examples.
 const EXAMPLES: [&str; 8] = [
     "compose.cluster.yaml",
     "compose.yaml",
@@ -31,22 +31,21 @@ const EXAMPLES: [&str; 8] = [
     "prometheus",
 ];
 
-/// The program with everything that belongs to it, laid out as below `/usr`.
+/// The binary and its supporting files, laid out as they would be under `/usr`.
 pub(super) struct Stage {
-    /// Root of the tree, with `bin` and `share`.
+    /// Root of the tree, containing `bin` and `share`.
     pub(super) directory: PathBuf,
-    /// Version of Hearth.
     pub(super) version: &'static str,
-    /// Processor architecture, as Debian and OCI name it.
+    /// CPU architecture, in Debian and OCI naming.
     pub(super) architecture: &'static str,
     /// Cargo's target directory.
     pub(super) target: PathBuf,
-    /// Directory for the artefacts.
+    /// Output directory for the artifacts.
     pub(super) output: PathBuf,
 }
 
 impl Stage {
-    /// Builds the tree with this program, or with a new release build.
+    /// Populates the tree with `program`, or with a fresh release build if none is given.
     pub(super) fn build(target: &Path, program: Option<&Path>) -> Result<Self> {
         let stage = Self {
             directory: target.join("packaging/stage"),
@@ -61,12 +60,12 @@ impl Stage {
             Some(program) => stage.add_program(program)?,
             None => stage.add_program(&release_build(target)?)?,
         }
-        // The umask of who builds must not decide who can run it.
+        // Normalize permissions so that they do not depend on the build's umask.
         command::output(Command::new("chmod").args(["-R", "a+rX,go-w"]).arg(&stage.directory))?;
         Ok(stage)
     }
 
-    /// Path of the program in the tree.
+    /// Returns the path to the staged binary.
     pub(super) fn program(&self) -> PathBuf {
         self.directory.join("bin/hearth")
     }
@@ -93,7 +92,7 @@ impl Stage {
         Ok(fs::write(documents.join("third-party-licenses.txt"), licenses)?)
     }
 
-    /// Adds the program, and the manual pages and completions that it generates.
+    /// Adds the stripped binary, along with the man pages and shell completions it generates.
     fn add_program(&self, program: &Path) -> Result<()> {
         copy(program, &self.program())?;
         command::output(Command::new("strip").args(STRIP).arg(self.program()))?;
@@ -113,7 +112,7 @@ fn architecture() -> Result<&'static str> {
     match std::env::consts::ARCH {
         "x86_64" => Ok("amd64"),
         "aarch64" => Ok("arm64"),
-        other => bail!("packages can be built on amd64 and arm64, but this machine is {other}"),
+        other => bail!("unsupported architecture {other}; packages can only be built on amd64 and arm64"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The tarball. Its program runs where it is unpacked; unpacked into `/usr/local`, it has a systemd unit, too.
+//! Builds the binary tarball, which runs from any location. Its systemd unit assumes installation in `/usr/local`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use anyhow::Result;
 use super::{Stage, copy, create_empty};
 use crate::command;
 
-/// Writes the tarball, and returns its path.
+/// Builds the tarball and returns its path.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let name = format!("hearth-{}-linux-{}", stage.version, stage.architecture);
     let parent = stage.target.join("packaging/tarball");

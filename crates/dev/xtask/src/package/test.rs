@@ -1,4 +1,4 @@
-//! `cargo xtask package --test`: installs the tools for the tests in `/tests/package`, and runs them.
+//! `cargo xtask package --test`: runs the tests in `/tests/package` after installing the tools they need.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -9,19 +9,19 @@ use crate::command::{self, cargo};
 use crate::install::{self, Consent};
 use crate::run;
 
-/// Tests that can be run by themselves.
+/// An independently runnable group of packaging tests.
 pub(super) struct Part {
-    /// Name on the command line, and of the module with the tests.
+    /// The name used on the command line, which is also the test module's name.
     name: &'static str,
     /// Whether the tests use the files in `target/package`.
     pub(super) needs_artefacts: bool,
-    /// Programs from Debian, each with its package.
+    /// Required executables, each with its Debian package.
     apt: &'static [(&'static str, &'static str)],
-    /// Programs from conda-forge, each with its package and version.
+    /// Required executables, each with its conda-forge package spec.
     conda: &'static [(&'static str, &'static str)],
 }
 
-/// Programs for the tests that run containers.
+/// Tools needed by the suites that run containers.
 const CONTAINER_TOOLS: &[(&str, &str)] = &[
     ("/usr/lib/podman/aardvark-dns", "aardvark-dns"),
     ("/usr/lib/podman/netavark", "netavark"),
@@ -80,7 +80,7 @@ const PARTS: &[Part] = &[
     },
 ];
 
-/// The parts with these names, or all parts if there are no names; `None` if a name is unknown.
+/// Looks up suites by name, selecting all of them if `names` is empty. Returns `None` if a name is unknown.
 pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
     if names.is_empty() {
         return Some(PARTS.iter().collect());
@@ -89,7 +89,7 @@ pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
     names.iter().map(find).collect()
 }
 
-/// Installs the programs that these parts need. Returns a value of `PATH` that has them.
+/// Installs the tools that the suites need and returns a `PATH` that includes them.
 pub(super) fn install_tools(parts: &[&Part], target: &Path, consent: Consent) -> Result<OsString> {
     let mut path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
     for part in parts {
@@ -101,12 +101,12 @@ pub(super) fn install_tools(parts: &[&Part], target: &Path, consent: Consent) ->
     Ok(std::env::join_paths(path)?)
 }
 
-/// Runs the tests of these parts with this program, or with the debug build; true if none fails.
+/// Runs the suites against `program`, or a debug build if none is given, and returns whether they passed.
 pub(super) fn run(parts: &[&Part], path: &OsStr, program: Option<&Path>) -> Result<bool> {
     if program.is_none() && !command::succeeds(&mut run::build(&["hearth"]))? {
         return Ok(false);
     }
-    // With `--workspace`, all crates have the features of `cargo xtask test`, and its build is reused.
+    // `--workspace` resolves the same features as `cargo xtask test`, so its build is reused.
     let mut tests = cargo(["test", "--workspace", "--test", "package", "--", "--test-threads=1"]);
     tests
         .args(parts.iter().map(|part| format!("{}::", part.name)))

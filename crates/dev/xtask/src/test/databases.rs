@@ -5,8 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// The program that starts the servers: an example of the package `tests`. It prints their URLs, and stops them when
-/// its standard input is closed.
+/// An example binary in the `tests` package that starts the servers, prints their URLs and stops them when its stdin
+/// closes.
 const PROGRAM: &str = "examples/test_databases";
 
 /// The running servers. They stop when this value is dropped or this process is killed.
@@ -15,7 +15,7 @@ pub(super) struct Databases {
     urls: Vec<(String, OsString)>,
 }
 
-/// Starts the servers. If one does not start, the tests that need it fail and say why.
+/// Starts the servers. A startup failure is not fatal here: the tests that need that server report it.
 pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databases {
     let process = Command::new(built.join(PROGRAM))
         .envs(environment.iter().cloned())
@@ -29,7 +29,7 @@ pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databas
     match process {
         Ok(mut process) => {
             let lines = process.stdout.take().map(BufReader::new);
-            // It prints `NAME=URL` lines and then an empty one.
+            // The launcher prints `NAME=URL` lines, terminated by an empty line.
             let lines = lines.into_iter().flat_map(BufReader::lines).map_while(Result::ok);
             let settings = lines.take_while(|line| !line.is_empty());
             let pairs =
@@ -37,13 +37,13 @@ pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databas
             databases.urls = pairs.collect();
             databases.process = Some(process);
         }
-        Err(error) => println!("no databases: cannot start {PROGRAM}: {error}"),
+        Err(error) => println!("databases unavailable: failed to start {PROGRAM}: {error}"),
     }
     databases
 }
 
 impl Databases {
-    /// Environment variables for the tests.
+    /// Returns the database URLs as environment variables for the tests.
     pub(super) fn urls(&self) -> Vec<(String, OsString)> {
         self.urls.clone()
     }

@@ -1,15 +1,15 @@
-//! Space on the disk for the build, and what earlier builds have left there.
+//! Disk checks that decide whether to use incremental compilation.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::command;
 
-/// Free space in KiB below which the build keeps no incremental data. They take up to 8 GB, and the rest of a first build
-/// 5 GB.
+/// Minimum free space for incremental compilation, in KiB. The incremental cache takes up to 8 GB, on top of 5 GB for a
+/// clean build.
 const SPACE_FOR_INCREMENTAL: u64 = 20 * 1024 * 1024;
 
-/// Whether the disk of the target directory is too full for incremental data. They make later builds faster.
+/// Returns whether the filesystem holding `target` has too little space for the incremental cache.
 pub(super) fn is_nearly_full(target: &Path) -> bool {
     let mut df = Command::new("df");
     let printed = command::output(df.args(["--output=avail", "-k"]).arg(target));
@@ -17,7 +17,7 @@ pub(super) fn is_nearly_full(target: &Path) -> bool {
     free.is_some_and(|free| free < SPACE_FOR_INCREMENTAL)
 }
 
-/// Whether an earlier build of the server has left incremental data. Those of this program do not count.
+/// Returns whether a previous server build left an incremental cache. The cache for xtask itself does not count.
 pub(super) fn has_incremental_data(target: &Path) -> bool {
     let mut entries = target
         .join("debug/incremental")

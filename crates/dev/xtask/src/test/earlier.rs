@@ -1,4 +1,4 @@
-//! The server of an earlier commit, from which `cargo xtask soak --from COMMIT` upgrades a cluster.
+//! Builds an older server version for the upgrade tests in `cargo xtask soak --from COMMIT`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,29 +8,31 @@ use anyhow::{Context, Result, ensure};
 
 use crate::command;
 
-/// Builds the server of this commit, tag or branch, unless that was done before. Returns the path of the program.
+/// Builds the server at the given commit, tag or branch and returns the path to the binary. Builds are cached by commit
+/// hash.
 ///
 /// # Errors
-/// If Git does not know the commit, or its build fails.
+///
+/// Fails if the revision is unknown or does not build.
 pub(super) fn build(commit: &str, target: &Path) -> Result<PathBuf> {
     let name = format!("{commit}^{{commit}}");
     let hash = command::output(git().args(["rev-parse", "--verify", "--end-of-options", &name]));
     let hash =
-        hash.with_context(|| format!("there is no commit {commit}; a shallow clone needs `git fetch --unshallow`"))?;
+        hash.with_context(|| format!("commit {commit} not found; in a shallow clone, run `git fetch --unshallow`"))?;
     let directory = target.join("earlier").join(hash.trim());
     let (program, source) = (directory.join("hearth"), directory.join("source"));
     if program.exists() {
         return Ok(program);
     }
-    println!("building the server of {commit}");
+    println!("building the server at {commit}");
     fs::create_dir_all(&source)?;
     let archive = source.join("source.tar");
     command::output(git().args(["archive", hash.trim(), "--output"]).arg(&archive))?;
     command::output(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
-    // Not optimised, because that takes a third of the time. The toolchain is today's.
+    // Use the current toolchain and a debug build, which takes a third of the time.
     let mut build = command::cargo(["build", "--locked", "-p", "hearth", "--target-dir", "target"]);
     build.envs(command::SINGLE_BUILD);
-    ensure!(command::succeeds(build.current_dir(&source))?, "cannot build {commit}");
+    ensure!(command::succeeds(build.current_dir(&source))?, "failed to build {commit}");
     fs::rename(source.join("target/debug/hearth"), &program)?;
     fs::remove_dir_all(source)?;
     Ok(program)

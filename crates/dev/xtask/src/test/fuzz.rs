@@ -1,4 +1,4 @@
-//! `cargo xtask soak fuzz`: builds the crate `fuzz` with libFuzzer, and runs its targets one after another.
+//! `cargo xtask soak fuzz`: builds the `fuzz` crate with libFuzzer and runs its targets sequentially.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +10,10 @@ use crate::command::{self, cargo};
 use crate::install;
 use crate::metadata::Metadata;
 
-/// Time for each target in seconds, unless `HEARTH_FUZZ_SECS` names another.
+/// Fuzzing time per target, unless overridden by `HEARTH_FUZZ_SECS`.
 const SECS: &str = "600";
 
-/// Options of libFuzzer. An input fails if it takes a minute, or the process 2 GiB of memory.
+/// libFuzzer flags. An input fails if it runs for a minute or pushes memory usage past 2 GiB.
 const OPTIONS: [&str; 5] = [
     "-timeout=60",
     "-rss_limit_mb=2048",
@@ -22,14 +22,14 @@ const OPTIONS: [&str; 5] = [
     "-print_final_stats=1",
 ];
 
-/// A file system in memory. Some targets write a database for each input.
+/// In-memory filesystem used as `TMPDIR`, since some targets create a database for every input.
 const MEMORY: &str = "/dev/shm";
 
-/// Fuzzes these targets, or all; true if none fails.
+/// Fuzzes the selected targets (all by default) and returns whether they all passed.
 pub(crate) fn fuzz(options: &super::Options) -> Result<bool> {
     let source = command::root().join("crates/dev/fuzz");
     let targets = choose(&source, &options.filters)?;
-    // The source code of libFuzzer is C++.
+    // Building libFuzzer requires a C++ compiler.
     install::apt(&[("c++", "g++")], options.consent)?;
     let mut build = cargo(["build", "--profile", "fuzz", "-p", "fuzz", "--features", "libfuzzer"]);
     if !command::succeeds(build.env("RUSTC_WORKSPACE_WRAPPER", source.join("instrument.sh")))? {
@@ -44,37 +44,37 @@ pub(crate) fn fuzz(options: &super::Options) -> Result<bool> {
         }
     }
     if failed.is_empty() {
-        println!("\nok: nothing found by {}", targets.join(", "));
+        println!("\nok: no failures found in {}", targets.join(", "));
     }
     for target in &failed {
         println!(
-            "\nFAILED: {target}. Its input is in {}.\nCopy it to crates/dev/fuzz/corpus/{target}/, with a name that says \
-             what went wrong. Then `cargo xtask test fuzz` fails until that is mended.",
+            "\nFAILED: {target}. The failing input is in {}.\nCopy it to crates/dev/fuzz/corpus/{target}/ under a \
+             descriptive name so that `cargo xtask test fuzz` reproduces the bug.",
             output.join("failures").join(target).display()
         );
     }
     Ok(failed.is_empty())
 }
 
-/// The targets with these names; all if there are none. Each has a folder with inputs.
+/// Returns the named targets, or all of them if `names` is empty. Targets are discovered from the corpus directories.
 fn choose(source: &Path, names: &[&str]) -> Result<Vec<String>> {
     let mut targets = Vec::new();
-    for folder in fs::read_dir(source.join("corpus")).context("cannot list the fuzz targets")? {
+    for folder in fs::read_dir(source.join("corpus")).context("failed to list the fuzz targets")? {
         targets.push(folder?.file_name().to_string_lossy().into_owned());
     }
     targets.sort();
     if let Some(unknown) = names.iter().find(|name| !targets.iter().any(|target| target == *name)) {
-        bail!("there is no fuzz target {unknown}; there are: {}", targets.join(", "));
+        bail!("unknown fuzz target {unknown}; available targets: {}", targets.join(", "));
     }
     targets.retain(|target| names.is_empty() || names.contains(&target.as_str()));
     Ok(targets)
 }
 
-/// Runs one target; true if it finds nothing. It goes on with the inputs of earlier runs.
+/// Fuzzes one target, resuming from the corpus of earlier runs. Returns `true` if no failure was found.
 fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
     let (grown, failures) = (output.join("corpus").join(target), output.join("failures").join(target));
     for folder in [&grown, &failures] {
-        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     }
     let secs = std::env::var("HEARTH_FUZZ_SECS").unwrap_or_else(|_| SECS.to_owned());
     let mut fuzzer = Command::new(output.join("fuzzer"));
@@ -84,7 +84,7 @@ fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
         .arg(format!("-max_total_time={secs}"))
         .arg(format!("-dict={}", source.join("xmpp.dict").display()))
         .arg(format!("-artifact_prefix={}/", failures.display()))
-        // New inputs go to the first folder.
+        // libFuzzer saves new inputs to the first directory.
         .args([grown, source.join("corpus").join(target)]);
     if Path::new(MEMORY).is_dir() {
         fuzzer.env("TMPDIR", MEMORY);

@@ -28,18 +28,18 @@ use crate::install::{self, Consent};
 const MYSQL: &[(&str, &str)] = &[("mysqld", "mysql-server=8.4.2"), ("mysql", "mysql-client=8.4.2")];
 const POSTGRES: &[(&str, &str)] = &[("postgres", "postgresql=18.6")];
 
-/// How much of the suite runs.
+/// The portion of the test suite to run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Tier {
-    /// Needs no root and changes nothing on the host.
+    /// Runs unprivileged and does not modify the system.
     Default,
-    /// Needs root for network namespaces, and system packages.
+    /// Requires system packages, and root for network namespaces.
     Full,
     /// Like `Full`, against a release build and with longer timeouts.
     Soak,
 }
 
-/// Command line of `test`, `soak` and `pictures`.
+/// Arguments for `test`, `soak` and `pictures`.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Options<'a> {
     tier: Tier,
@@ -48,7 +48,7 @@ pub(crate) struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Returns `None` if there is an unknown option.
+    /// Parses the arguments, returning `None` on an unknown option.
     pub(crate) fn parse(words: &[&'a str]) -> Option<Self> {
         let mut options = Self {
             tier: Tier::Default,
@@ -67,7 +67,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Runs a tier, or those of its tests that match a filter. Returns whether the run passed.
+/// Runs a tier's tests, restricted by any filters, and returns whether the run passed.
 pub(crate) fn test(options: &Options) -> Result<bool> {
     let started = Instant::now();
     let mut runner = Runner::prepare(options.tier, options.consent, &options.filters)?;
@@ -95,7 +95,7 @@ fn use_newer_databases(runner: &mut Runner) -> Result<()> {
     Ok(())
 }
 
-/// Retakes the screenshots of the README and the manual, with a test that no tier includes.
+/// Regenerates the screenshots for the README and the manual by running a test that belongs to no tier.
 pub(crate) fn pictures(options: &Options) -> Result<bool> {
     let started = Instant::now();
     install::apt(&[("/usr/share/fonts/opentype/inter", "fonts-inter")], options.consent)?;

@@ -1,8 +1,8 @@
-//! The phases of a test run. Each is one nextest invocation, so tests of different phases never run at the same time.
+//! The phases of a test run. Each is a separate nextest invocation, so phases never overlap.
 //!
-//! Multi-process clusters have phases of their own for two reasons. Their leases expire in real time, so CPU-bound
-//! neighbours cause faults that the test did not inject. And some add network interfaces, which makes a running Chromium
-//! abort its requests.
+//! Multi-process cluster tests get their own phases for two reasons. First, their leases expire in real time, so
+//! CPU-heavy tests running alongside would cause unintended faults. Second, some add network interfaces, which makes a
+//! running Chromium abort its requests.
 
 /// Tests that run together.
 pub(super) struct Phase {
@@ -11,12 +11,12 @@ pub(super) struct Phase {
     pub(super) tests: &'static str,
     /// Value of nextest's `--run-ignored`.
     pub(super) ignored: &'static str,
-    /// Overrides the nextest profile of the tier.
+    /// Overrides the tier's nextest profile.
     pub(super) profile: Option<&'static str>,
     pub(super) environment: &'static [(&'static str, &'static str)],
 }
 
-/// Executables behind the Cargo feature `e2e`.
+/// Test binaries gated by the `e2e` Cargo feature.
 macro_rules! e2e {
     () => {
         "((package(tests) - binary(stories)) | binary(e2e))"
@@ -35,7 +35,7 @@ const STORIES: &str = "binary_id(tests::stories)";
 const ON_POSTGRES: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "postgres")];
 const ON_MYSQL: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "mysql")];
 
-/// Every test of a tier, fastest feedback first.
+/// The phases that make up a tier, ordered for fastest feedback.
 pub(super) const MAIN: &[Phase] = &[
     Phase::new("cargo test", concat!("not ", e2e!())).with(&[(testenv::HERMETIC_VARIABLE, "1")]),
     Phase::new("databases and simulation", concat!("not ", e2e!())).only_ignored(),
@@ -49,18 +49,18 @@ pub(super) const MAIN: &[Phase] = &[
     Phase::new("cluster faults", "binary_id(tests::cluster)"),
 ];
 
-/// What the full tier repeats on MySQL 8.4 and PostgreSQL 18.
+/// Phases that the full tier repeats on MySQL 8.4 and PostgreSQL 18.
 pub(super) const NEWER_DATABASES: &[Phase] = &[
     Phase::new("MySQL 8.4, PostgreSQL 18", "package(testkit)").only_ignored(),
     Phase::new("stories on PostgreSQL 18", STORIES).with(ON_POSTGRES),
     Phase::new("stories on MySQL 8.4", STORIES).with(ON_MYSQL),
     Phase::new(
-        "faults on both",
+        "faults on MySQL 8.4 and PostgreSQL 18",
         "binary_id(tests::cluster) & test(/^(pause|paused_writer|database_setup)::/)",
     ),
 ];
 
-/// What every tier must cover. An unfiltered run fails if a rename or a changed filterset has dropped one of these.
+/// Tests that every tier must run. An unfiltered run fails if a rename or filterset change drops one of them.
 pub(super) const CORE_TESTS: &[&str] = &[
     "tests::cluster switch::enabling_at_one_server_joins_all_and_disabling_separates_them_on_postgresql",
     "tests::cluster kill::three_servers_survive_the_loss_of_any_on_postgresql",

@@ -4,9 +4,9 @@ use std::{fmt, fs, path::Path};
 
 use anyhow::{Context, Result};
 
-/// Slow tests listed at the end.
+/// Number of slowest tests to list in the summary.
 const SLOWEST: usize = 10;
-/// Lines of each failure message that are repeated at the end.
+/// Number of lines from each failure message to repeat in the summary.
 const FAILURE_LINES: usize = 8;
 
 /// Results of one or more phases.
@@ -40,7 +40,7 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Reads nextest's report of a phase. Returns `None` if it is incomplete.
+    /// Parses nextest's JUnit report for a phase. Returns `None` if it is truncated.
     pub(super) fn parse(xml: &str, phase: &str) -> Option<Self> {
         let (suites, _) = xml.rsplit_once("</testsuites>")?;
         let mut report = Self::default();
@@ -53,7 +53,7 @@ impl Report {
                 attributes: tag.trim_end_matches('/').to_owned(),
                 children: rest.split_once("</testcase>").unwrap_or_default().0.to_owned(),
             };
-            // To nextest, a test of another phase or tier is skipped.
+            // nextest reports tests from other phases and tiers as skipped.
             if test.children.contains("<skipped") {
                 continue;
             }
@@ -66,7 +66,7 @@ impl Report {
         Some(report)
     }
 
-    /// Adds up the summary lines of Cargo's own test runner, one for each test binary.
+    /// Sums the `test result:` lines that `cargo test` prints for each test binary.
     pub(super) fn from_lines(printed: &str) -> Self {
         let mut report = Self::default();
         for line in printed.lines().filter_map(|line| line.strip_prefix("test result: ")) {
@@ -84,7 +84,7 @@ impl Report {
         report
     }
 
-    /// Corrects the result of a test that exited early for lack of a prerequisite, which nextest counts as passed.
+    /// Reclassifies a test that exited early because of a missing prerequisite, which nextest counts as passed.
     pub(super) fn mark_skipped(&mut self, name: &str) {
         const SKIPPED: &str = "<skipped/>";
         for test in &mut self.tests {
@@ -108,7 +108,7 @@ impl Report {
         self.tests.iter().any(|test| test.name == name)
     }
 
-    /// The slowest tests, one per line.
+    /// Formats the slowest tests, one per line.
     pub(super) fn slowest(&self) -> String {
         let mut tests: Vec<&Test> = self.tests.iter().collect();
         tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
@@ -118,7 +118,7 @@ impl Report {
             .collect()
     }
 
-    /// The failed tests, each with the beginning of its message.
+    /// Formats the failed tests with the first lines of their messages.
     pub(super) fn failures(&self) -> String {
         let mut text = String::new();
         for test in &self.tests {
@@ -133,7 +133,7 @@ impl Report {
 
     /// Writes a JUnit report with one suite per phase.
     pub(super) fn write(&self, path: &Path) -> Result<()> {
-        fs::write(path, self.to_xml()).with_context(|| format!("cannot write {}", path.display()))
+        fs::write(path, self.to_xml()).with_context(|| format!("failed to write {}", path.display()))
     }
 
     fn to_xml(&self) -> String {
@@ -150,7 +150,7 @@ impl Report {
 }
 
 impl Test {
-    /// The escaped, possibly empty message of a test that did not pass.
+    /// Returns the XML-escaped, possibly empty failure message, or `None` if the test did not fail.
     fn failure(&self) -> Option<&str> {
         let (_, element) = ["<failure", "<error"]
             .into_iter()
@@ -159,7 +159,7 @@ impl Test {
     }
 }
 
-/// Value of an attribute in the text of a start tag.
+/// Extracts an attribute value from a start tag.
 fn attribute<'a>(tag: &'a str, name: &str) -> Option<&'a str> {
     tag.split_once(&format!(" {name}=\""))?.1.split('"').next()
 }
@@ -191,7 +191,7 @@ mod tests {
 </testsuites>"#;
 
     fn report(phase: &str) -> Report {
-        Report::parse(REPORT, phase).expect("the report is complete")
+        Report::parse(REPORT, phase).expect("report should parse")
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         let mut merged = report("unit");
         merged.add(report("mysql"));
         assert!(merged.to_xml().contains(r#"<testsuite name="mysql" tests="3">"#));
-        let reread = Report::parse(&merged.to_xml(), "").expect("the report is complete");
+        let reread = Report::parse(&merged.to_xml(), "").expect("report should parse");
         assert_eq!(reread.to_string(), "2 passed, 4 failed, 0 skipped");
     }
 

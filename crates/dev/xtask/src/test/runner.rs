@@ -20,13 +20,13 @@ use crate::metadata::{Crate, Metadata};
 
 /// Many tests wait for other processes, so one per core would leave the CPU idle.
 const TESTS_PER_CORE: usize = 2;
-/// Keeps the connections of all tests within the limits of the shared database servers.
+/// Keeps the total connection count within the shared database servers' limits.
 const MAX_PARALLEL_TESTS: usize = 24;
 
 const BINARIES: &str = "binaries.json";
 const METADATA: &str = "metadata.json";
 
-/// Built tests with their prerequisites.
+/// Runs test phases once the tests are built and their prerequisites are installed.
 pub(super) struct Runner {
     tier: Tier,
     target: PathBuf,
@@ -34,28 +34,28 @@ pub(super) struct Runner {
     /// The user's filters, as a filterset.
     selection: String,
     skips: Skips,
-    /// Also the tests' `TMPDIR`, so that nothing remains of a test that is skipped or killed.
+    /// Doubles as the tests' `TMPDIR`, so that skipped or killed tests leave no files behind.
     scratch: TempDir,
     environment: Vec<(String, OsString)>,
     _lock: fs::File,
 }
 
 impl Runner {
-    /// Provides the prerequisites of the tier and builds its tests.
+    /// Installs the tier's prerequisites and builds its tests.
     pub(super) fn prepare(tier: Tier, consent: Consent, filters: &[&str]) -> Result<Self> {
         let metadata = Metadata::read(&[])?;
         let target = metadata.target_directory;
         let lock = lock_target(&target)?;
         if tier != Tier::Default {
-            // Many tests of the full tier are merely slow, so a selection may well pass without root.
+            // Many full-tier tests are merely slow, so a filtered run may not need root.
             ensure!(
                 !filters.is_empty() || command::output(Command::new("id").arg("-u"))?.trim() == "0",
-                "this tier creates network namespaces: run it as root, preferably in a virtual machine"
+                "this tier creates network namespaces; run it as root, preferably in a virtual machine"
             );
             install::full_tier(&target, consent)?;
         }
 
-        // A short path, because tests create Unix sockets in it.
+        // Keep the path short, because tests create Unix sockets in it.
         let scratch = tempfile::Builder::new().prefix("hearth-").tempdir_in("/tmp")?;
         let mut skips = Skips::new(scratch.path().join("skips"))?;
         for prerequisite in Prerequisite::ALL {
@@ -83,14 +83,15 @@ impl Runner {
     }
 
     fn build(&mut self) -> Result<()> {
-        // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
+        // A non-interactive build of a fresh clone, as in CI, is never repeated. Skipping the incremental cache and
+        // debug info cuts the build time of our crates by a third.
         if !std::io::stdout().is_terminal() && !disk::has_incremental_data(&self.target) {
-            println!("building without incremental data and debug information");
+            println!("building without incremental compilation or debug info");
             for (name, value) in command::SINGLE_BUILD {
                 self.set(name, value);
             }
         } else if !disk::has_incremental_data(&self.target) && disk::is_nearly_full(&self.target) {
-            println!("the disk is nearly full: building without incremental data");
+            println!("low disk space: building without incremental compilation");
             self.set("CARGO_INCREMENTAL", "0");
         }
         ensure!(
@@ -110,7 +111,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Lets the phases run without invoking Cargo, which would rebuild whatever has been edited meanwhile.
+    /// Saves the list of test binaries so that phases can run without Cargo, which would rebuild anything edited in the
+    /// meantime.
     fn record_executables(&self) -> Result<()> {
         let mut list = Command::new(&self.nextest);
         list.args(["nextest", "list", "--list-type=binaries-only", "--message-format=json"])
@@ -128,7 +130,7 @@ impl Runner {
         test
     }
 
-    /// Cargo arguments that select the tier's executables.
+    /// Returns the Cargo arguments that select the tier's test binaries.
     fn targets(&self) -> [&'static str; 3] {
         let features = match self.tier {
             Tier::Default => "tests/e2e",
@@ -141,7 +143,7 @@ impl Runner {
         &self.target
     }
 
-    /// Sets an environment variable for the database servers and tests of later runs.
+    /// Sets an environment variable for subsequently started database servers and tests.
     pub(super) fn set(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.push((name.to_owned(), value.into()));
     }
@@ -154,12 +156,12 @@ impl Runner {
             let started = Instant::now();
             let junit = command::root().join(format!("target/nextest/{}/junit.xml", self.profile(phase)));
             if junit.exists() {
-                fs::remove_file(&junit).with_context(|| format!("cannot remove {}", junit.display()))?;
+                fs::remove_file(&junit).with_context(|| format!("failed to remove {}", junit.display()))?;
             }
 
             let succeeded = command::succeeds(self.nextest(phase).envs(databases.urls()))?;
 
-            // Without a report, no test was started.
+            // A missing report means that no test was started.
             let xml = fs::read_to_string(&junit).unwrap_or_default();
             let mut report = Report::parse(&xml, phase.name).unwrap_or_default();
             for (prerequisite, test) in self.skips.take()? {
@@ -197,7 +199,7 @@ impl Runner {
                 MAX_PARALLEL_TESTS.min(TESTS_PER_CORE * cores)
             ));
         }
-        // Without a terminal there is no progress bar.
+        // There is no progress bar without a terminal, so print each result instead.
         if !std::io::stdout().is_terminal() {
             nextest.args(["--status-level", "pass"]);
         }
@@ -212,7 +214,7 @@ impl Runner {
         nextest
     }
 
-    /// Runs the documentation examples, which nextest cannot.
+    /// Runs the doctests, which nextest does not support.
     pub(super) fn run_doctests(&self, summary: &mut Summary) -> Result<()> {
         println!("\n== doctests");
         let started = Instant::now();
@@ -228,7 +230,8 @@ impl Runner {
     }
 }
 
-/// Waits for other runs, which share the tools, executables and reports. Proceeds if the file system cannot lock.
+/// Locks the target directory against concurrent runs, which would share tools, binaries and reports. Proceeds without
+/// the lock if the filesystem does not support it.
 fn lock_target(target: &Path) -> Result<fs::File> {
     fs::create_dir_all(target)?;
     let directory = fs::File::open(target)?;
@@ -239,13 +242,14 @@ fn lock_target(target: &Path) -> Result<fs::File> {
     Ok(directory)
 }
 
-/// nextest's filter expression for tests whose name, file or crate contains a filter; all tests if there is no filter.
+/// Builds a nextest filterset for tests whose name, binary or crate contains any filter. Matches all tests if there are
+/// no filters.
 fn expression(filters: &[&str], crates: &[Crate]) -> String {
     if filters.is_empty() {
         return "all()".to_owned();
     }
     let each = filters.iter().map(|filter| {
-        // nextest refuses an expression with a part that cannot match anything.
+        // nextest rejects `package` and `binary` predicates that match nothing.
         let is_crate = crates.iter().any(|known| known.name.contains(filter));
         let is_file = crates
             .iter()

@@ -1,7 +1,7 @@
-//! Tells tests which prerequisites are unavailable, and learns which tests were skipped for that reason.
+//! Marks prerequisites as unavailable and collects the tests that were skipped as a result.
 //!
-//! [`Prerequisite::require`] is the other side. A test can only be skipped for a prerequisite that is marked here, so
-//! a server that is installed but does not start is a failure.
+//! Tests check the markers through [`Prerequisite::require`]. Only a prerequisite marked here allows a skip, so a
+//! server that is installed but fails to start still fails its tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ impl Skips {
         Ok(fs::write(self.directory.join(prerequisite.id()), "")?)
     }
 
-    /// The tests that were skipped since the last call, as `BINARY_ID TEST_NAME`.
+    /// Returns the tests skipped since the last call, as `BINARY_ID TEST_NAME`.
     pub(super) fn take(&self) -> Result<Vec<(Prerequisite, String)>> {
         let mut skipped = Vec::new();
         for &prerequisite in &self.unavailable {

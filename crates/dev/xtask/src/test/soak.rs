@@ -1,4 +1,4 @@
-//! `cargo xtask soak`: the long form of the fault and load tests.
+//! `cargo xtask soak`: runs the fault and load tests at a much larger scale.
 
 use std::time::Instant;
 
@@ -7,14 +7,15 @@ use anyhow::Result;
 use super::{Options, Phase, Runner, Summary, Tier, earlier, fuzz};
 use crate::metadata::Metadata;
 
-/// Tests that have a long form.
-const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back)) | (binary(servers) & test(/^directory::/))";
+/// Filterset for the tests that can be scaled up.
+const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(reconnect_storm)) | (binary(servers) & test(/^directory::/))";
 
-/// Tests that need 0.1.0 as the earlier program, and the filter that selects them instead of [`LONG_TESTS`].
+/// Tests that require 0.1.0 as the earlier version. Passing `MIXED_VERSION_FILTER` selects them instead of
+/// [`LONG_TESTS`].
 const MIXED_VERSION_TESTS: &str = "binary_id(tests::upgrade) & test(/^mixed_versions::/)";
 const MIXED_VERSION_FILTER: &str = "mixed_versions";
 
-/// Sizes of the long form: environment variables that the tests read.
+/// Environment variables that scale the tests up, unless the user has already set them.
 const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_AWAY_SECS", "120"),
     ("HEARTH_CLUSTER_BINDS", "1000"),
@@ -32,8 +33,10 @@ const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_SIM_WORLDS", "1000"),
 ];
 
-/// Runs these tests against the release build, which takes hours, and fuzzes afterwards if nothing was selected. With an
-/// `earlier` commit, the rolling restart test upgrades its cluster from there. Returns whether everything passed.
+/// Runs the soak tests against a release build, which takes hours, and returns whether they passed.
+///
+/// If `earlier` is given, the rolling restart test upgrades its cluster from that commit. With neither a commit nor a
+/// filter, fuzzing runs afterward.
 pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
     let started = Instant::now();
     let target = Metadata::read(&[])?.target_directory;

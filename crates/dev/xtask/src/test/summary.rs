@@ -9,7 +9,7 @@ use testenv::Prerequisite;
 use super::report::Report;
 use crate::install;
 
-/// Skipped tests that are named for each prerequisite. The JUnit report has all of them.
+/// Maximum number of skipped tests to list per prerequisite. The JUnit report contains all of them.
 const LISTED_SKIPS: usize = 20;
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// `preparation` is the time spent installing and building.
+    /// Creates an empty summary. `preparation` is the time spent installing and building.
     pub(super) fn new(preparation: Duration) -> Self {
         Self {
             preparation,
@@ -34,7 +34,7 @@ impl Summary {
 
     pub(super) fn add(&mut self, phase: &str, succeeded: bool, report: Report, duration: Duration) {
         if !succeeded {
-            self.problems.push(format!("the phase \"{phase}\" failed"));
+            self.problems.push(format!("phase \"{phase}\" failed"));
         }
         self.phases
             .push(format!("{:6} s  {phase}: {report}", duration.as_secs()));
@@ -62,11 +62,11 @@ impl Summary {
     pub(super) fn finish(self, junit: &Path, is_ci: bool) -> Result<bool> {
         self.report.write(junit)?;
         println!(
-            "\nslowest tests (all are in {}):\n{}",
+            "\nslowest tests (full results in {}):\n{}",
             junit.display(),
             self.report.slowest()
         );
-        // Repeated here, because CI logs are read from the end.
+        // Repeat the failures, because CI logs are read from the end.
         print!("{}", self.report.failures());
         println!("{}", self.phases.join("\n"));
         self.print_skips();
@@ -102,7 +102,7 @@ impl Summary {
             if tests.len() > LISTED_SKIPS {
                 println!("    and {} more", tests.len() - LISTED_SKIPS);
             }
-            println!("to get it: {}", install::hint(prerequisite));
+            println!("to install: {}", install::hint(prerequisite));
         }
         for explanation in &self.skipped_phases {
             println!("\nskipped {explanation}");
@@ -115,7 +115,7 @@ impl Summary {
             problems.push("tests were skipped, which is a failure when CI is set");
         }
         if self.report.passed + self.report.failed + self.report.skipped == 0 {
-            problems.push("no test matches; slow and privileged tests run only with --full");
+            problems.push("no tests matched; slow and privileged tests run only with --full");
         }
         problems
     }

@@ -1,6 +1,6 @@
-//! What tests and benchmarks need from the host: loopback ports and external programs.
+//! System resources for tests and benchmarks: loopback ports and external tools.
 //!
-//! This crate depends on no part of the server, so every crate's tests can use it, and so can `xtask`.
+//! This library does not depend on any server crate, so both `xtask` and every crate's tests can use it.
 
 pub mod ports;
 mod prerequisite;

@@ -3,8 +3,8 @@
 //! **Invariant:** a port belongs to one process until that process exits, even while nothing listens on it. A test can
 //! therefore stop a server and restart it on the same port.
 //!
-//! Ports are reserved in blocks. A listener on the first port of a block is its lock, which the kernel releases however
-//! the process ends.
+//! Ports are reserved in blocks. A listener on a block's first port acts as its lock, which the kernel releases no
+//! matter how the process exits.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
@@ -58,7 +58,7 @@ impl Reservations {
             .skip(offset)
             .take(count)
             .find_map(|first| Some((first, listen(first)?)))
-            .with_context(|| format!("no port in {PORTS:?} is free"))?;
+            .with_context(|| format!("no free port in {PORTS:?}"))?;
 
         self.locks.push(lock);
         self.unused = first + 1..first + BLOCK_SIZE;

@@ -1,4 +1,4 @@
-//! External software that the default test tier uses, and how a test is skipped without it.
+//! External software used by the default test tier, and the mechanism for skipping tests when it is unavailable.
 
 use std::fmt;
 use std::fs::File;
@@ -9,14 +9,15 @@ use anyhow::{Result, ensure};
 
 use crate::programs;
 
-/// Set while `cargo xtask test` runs the tests of plain `cargo test`, which must not use any prerequisite.
+/// Environment variable that `cargo xtask test` sets while running the plain `cargo test` suite, which must not use any
+/// prerequisite.
 pub const HERMETIC_VARIABLE: &str = "HEARTH_TEST_HERMETIC";
 
-/// Names a directory with one file per unavailable prerequisite, called [`Prerequisite::id`]. Skipped tests append their
-/// names to it.
+/// Environment variable that points to a directory with one file per unavailable prerequisite, named by
+/// [`Prerequisite::id`]. Skipped tests append their names to that file.
 pub const SKIPS_VARIABLE: &str = "HEARTH_TEST_SKIPS";
 
-/// Software that `cargo xtask test` finds on the host or unpacks under `target/`.
+/// Software that `cargo xtask test` finds on the system or unpacks under `target/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prerequisite {
     /// The PostgreSQL server and its client programs.
@@ -50,7 +51,7 @@ impl Prerequisite {
         Self::Manual,
     ];
 
-    /// Short name, usable as a file name.
+    /// Returns a short identifier that is safe to use as a file name.
     #[must_use]
     pub const fn id(self) -> &'static str {
         match self {
@@ -67,8 +68,8 @@ impl Prerequisite {
 
     /// Declares that the calling test needs this prerequisite.
     ///
-    /// If `cargo xtask test` could not provide it, this records the test as skipped and exits the process. That ends only
-    /// the calling test, because nextest runs each in a process of its own.
+    /// If `cargo xtask test` could not provide it, this records the test as skipped and exits the process. Other tests
+    /// are unaffected, because nextest runs each in its own process.
     ///
     /// # Errors
     ///
@@ -76,7 +77,7 @@ impl Prerequisite {
     pub fn require(self) -> Result<()> {
         ensure!(
             std::env::var_os(HERMETIC_VARIABLE).is_none(),
-            "plain `cargo test` must pass without {self}: give this test an `ignore` attribute, so that only \
+            "plain `cargo test` must pass without {self}; add an `ignore` attribute to this test so that only \
              `cargo xtask test` runs it"
         );
         let Some(directory) = std::env::var_os(SKIPS_VARIABLE) else {
@@ -96,11 +97,11 @@ impl Prerequisite {
         std::process::exit(0)
     }
 
-    /// [Requires](Self::require) this prerequisite and returns the path of one of its programs.
+    /// [Requires](Self::require) this prerequisite and returns the path to one of its executables.
     ///
     /// # Errors
     ///
-    /// Also fails if the program is not installed.
+    /// Fails if `require` does, or if the executable is not installed.
     pub fn program(self, name: &str) -> Result<PathBuf> {
         self.require()?;
         programs::find(name)

@@ -1,14 +1,14 @@
-//! Locates external programs without assuming one distribution's layout.
+//! Locates external executables without assuming a particular distribution's layout.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// Finds a program that `cargo xtask` has provided, or else one that is installed on the host.
+/// Finds an executable, preferring one provided by `cargo xtask` over a system installation.
 ///
 /// # Errors
 ///
-/// Fails if there is neither.
+/// Fails if the executable is not found.
 pub fn find(name: &str) -> Result<PathBuf> {
     let provided = tools_directory().map(|tools| tools.join("bin"));
     provided
@@ -16,10 +16,10 @@ pub fn find(name: &str) -> Result<PathBuf> {
         .chain(host_directories())
         .map(|directory| directory.join(name))
         .find(|program| program.is_file())
-        .with_context(|| format!("{name} is not on PATH: install it, or let `cargo xtask test [--full]` provide it"))
+        .with_context(|| format!("{name} not found on PATH; install it, or let `cargo xtask test [--full]` provide it"))
 }
 
-/// The directory `target/tools`, if it exists. `HEARTH_TEST_TOOLS` overrides it.
+/// Returns `HEARTH_TEST_TOOLS` if set, and otherwise `target/tools` if it exists.
 #[must_use]
 pub fn tools_directory() -> Option<PathBuf> {
     if let Some(directory) = std::env::var_os("HEARTH_TEST_TOOLS") {
@@ -35,7 +35,8 @@ pub fn tools_directory() -> Option<PathBuf> {
         .find(|tools| tools.is_dir())
 }
 
-/// `PATH`, followed by the directories in which distributions keep servers out of an ordinary user's `PATH`.
+/// Returns the `PATH` entries, followed by the directories where distributions install daemons outside a regular user's
+/// `PATH`.
 #[must_use]
 pub fn host_directories() -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -46,7 +47,7 @@ pub fn host_directories() -> Vec<PathBuf> {
     std::env::split_paths(&path).chain(sbin).chain(postgres).collect()
 }
 
-/// Debian and Ubuntu install each major version in `PREFIX/lib/postgresql/VERSION`.
+/// Returns the newest `PREFIX/lib/postgresql/VERSION/bin` directory, following the Debian and Ubuntu layout.
 fn newest_postgres(prefix: &Path) -> Option<PathBuf> {
     let versions = prefix.join("lib/postgresql").read_dir().ok()?.flatten();
     versions

@@ -1,8 +1,8 @@
-//! `cargo xtask xeps` lists the XEPs that the server implements: on a page of the manual, and in a DOAP file. From that
-//! file, xmpp.org makes its list of servers (XEP-0453).
+//! `cargo xtask xeps`: generates the list of supported XEPs, both as a page in the manual and as the DOAP file
+//! (XEP-0453) that feeds xmpp.org's server list.
 //!
-//! The source code declares each XEP as `Xep(number, "version")`: features in `Feature::xeps`, and crates for everything
-//! else in a constant `XEPS`.
+//! The list comes from scanning the source for `Xep(number, "version")`. Features declare theirs in `Feature::xeps`,
+//! and everything else is declared in a crate's `XEPS` constant.
 
 mod names;
 mod render;
@@ -18,27 +18,27 @@ use names::{FOR_CLIENTS, NAMES, NOTES, Status};
 const PAGE: &str = "web/manual/src/reference/xeps.md";
 const DOAP: &str = "crates/server/hearth/hearth.doap";
 
-/// A XEP in the list.
+/// One entry in the generated list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Listed {
     number: u16,
     name: &'static str,
-    /// None if it needs nothing from the server.
+    /// The implemented version, or `None` for client-only XEPs.
     version: Option<String>,
-    /// First release that supports it.
+    /// The first Hearth release to support this XEP.
     since: String,
     status: Status,
     note: &'static str,
 }
 
-/// A file with the list, as it is and as it should be.
+/// A generated file's current and expected contents.
 struct Generated {
     path: &'static str,
     current: String,
     wanted: String,
 }
 
-/// Writes the list to both files; false if the source code has mistakes, which are printed.
+/// Regenerates both files. If the declarations have errors, prints them and returns `false` instead.
 pub(crate) fn write() -> Result<bool> {
     let (files, mistakes) = generate()?;
     for mistake in &mistakes {
@@ -49,13 +49,13 @@ pub(crate) fn write() -> Result<bool> {
     }
     for file in files.iter().filter(|file| file.current != file.wanted) {
         std::fs::write(command::root().join(file.path), &file.wanted)
-            .with_context(|| format!("cannot write {}", file.path))?;
+            .with_context(|| format!("failed to write {}", file.path))?;
         println!("{} updated", file.path);
     }
     Ok(true)
 }
 
-/// Mistakes in the source code, and files that are out of date, one line each.
+/// Returns one message per invalid declaration or outdated file.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let (files, mut violations) = generate()?;
     let outdated = files.iter().filter(|file| file.current != file.wanted);
@@ -64,7 +64,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 }
 
 fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
-    // The files are missing before the first run.
+    // The files do not exist before the first run.
     let read = |path: &str| std::fs::read_to_string(command::root().join(path)).unwrap_or_default();
     let doap = read(DOAP);
     let mut declared = Vec::new();
@@ -87,7 +87,7 @@ fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
     Ok((files, mistakes))
 }
 
-/// XEPs that a source file declares, with their versions.
+/// Returns the number and version of each XEP declared in a source file.
 fn declarations(source: &str) -> impl Iterator<Item = (u16, &str)> {
     const START: &str = "Xep(";
     let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
@@ -101,8 +101,9 @@ fn declaration(arguments: &str) -> Option<(u16, &str)> {
     Some((number.parse().ok()?, version))
 }
 
-/// Sorts the declared XEPs and adds those for clients. `releases` has the first release of XEPs that were listed before;
-/// others are new in the present one. Also returns the mistakes, one line each.
+/// Merges the declared and client-only XEPs into a sorted list, and returns it with any error messages.
+///
+/// `releases` gives the first release for previously listed XEPs. All others are attributed to the current release.
 fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<Listed>, Vec<String>) {
     let mut versions: BTreeMap<u16, Option<String>> = FOR_CLIENTS.iter().map(|number| (*number, None)).collect();
     let mut mistakes = Vec::new();
@@ -110,7 +111,7 @@ fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) ->
         let before = versions.insert(*number, Some(version.clone())).flatten();
         if let Some(other) = before.filter(|other| other != version) {
             mistakes.push(format!(
-                "{file}: XEP-{number:04} is {version} here, and {other} elsewhere"
+                "{file}: XEP-{number:04} is declared as version {version} here but {other} elsewhere"
             ));
         }
     }
@@ -125,7 +126,7 @@ fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) ->
         let note = NOTES.iter().find(|(known, _, _)| *known == number);
         let (status, note) = match note {
             Some((_, status, note)) => (*status, *note),
-            None if version.is_none() => (Status::Complete, "Needs nothing from the server."),
+            None if version.is_none() => (Status::Complete, "No server support required."),
             None => (Status::Complete, ""),
         };
         let since = releases.get(&number).map_or(env!("CARGO_PKG_VERSION"), String::as_str);
@@ -168,7 +169,7 @@ mod tests {
         let of = |number| listed.iter().find(|xep| xep.number == number);
         assert_eq!(of(30).map(|xep| xep.since.as_str()), Some("0.0.1"));
         assert_eq!(of(199).map(|xep| xep.since.as_str()), Some(env!("CARGO_PKG_VERSION")));
-        assert_eq!(of(106).map(|xep| xep.version.clone()), Some(None), "it is for clients");
+        assert_eq!(of(106).map(|xep| xep.version.clone()), Some(None), "client-only XEPs have no version");
         assert!(listed.is_sorted_by_key(|xep| xep.number));
     }
 

@@ -1,36 +1,36 @@
-//! Names of XEPs, and what people should know about their support here.
+//! XEP titles and support notes for the generated list.
 
-/// Support of a XEP, as in XEP-0453 §5.2.
+/// Implementation status, as defined in XEP-0453 §5.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Status {
     Complete,
     Partial,
 }
 
-/// RFCs of XMPP that the server implements.
+/// XMPP-related RFCs that the server implements.
 pub(super) const RFCS: &[u16] = &[5802, 6120, 6121, 7395, 7590, 7622, 7677, 9266];
 
-/// XEPs that need nothing from a server. They are listed because other servers list them, too.
+/// XEPs that require no server support. They are included because other implementations list them.
 pub(super) const FOR_CLIENTS: &[u16] = &[85, 106, 184, 249, 380];
 
-/// XEPs that are not supported completely, or need an explanation.
+/// Public notes for XEPs that are only partially supported or need explanation.
 pub(super) const NOTES: &[(u16, Status, &str)] = &[
     (
         16,
         Status::Partial,
-        "The block list of XEP-0191, and the lists of XEP-0126 that make a client invisible and visible.",
+        "Limited to the XEP-0191 blocklist and the XEP-0126 invisibility lists.",
     ),
-    (175, Status::Complete, "Off by default."),
-    (390, Status::Partial, "Read in the presence of clients."),
-    (431, Status::Complete, "Off by default."),
+    (175, Status::Complete, "Disabled by default."),
+    (390, Status::Partial, "Recognized in presence sent by clients."),
+    (431, Status::Complete, "Disabled by default."),
     (
         433,
         Status::Partial,
-        "For users of this server. Sorted by address only.",
+        "Available to local users only. Results can only be sorted by JID.",
     ),
 ];
 
-/// Names of the XEPs that a server may implement. Add a missing one here.
+/// XEP titles, sorted by number. Every declared XEP needs an entry here.
 pub(super) const NAMES: &[(u16, &str)] = &[
     (4, "Data Forms"),
     (12, "Last Activity"),

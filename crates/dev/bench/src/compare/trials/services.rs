@@ -1,4 +1,4 @@
-//! Trials of chat rooms, WebSocket, and uploaded files.
+//! Trials for rooms, WebSocket and file transfers.
 
 use super::{Database, SATURATED_SESSIONS, Trial, trial};
 use crate::client::Security;
@@ -10,13 +10,14 @@ use crate::scenario::files::Files;
 use crate::scenario::idle::Idle;
 use crate::scenario::room::Room;
 
-/// Sessions while the memory for idle rooms is measured.
+/// Number of sessions connected while measuring idle room memory.
 const SESSIONS_BESIDE_ROOMS: usize = 10;
 
-/// Messages that are on their way to a room in a burst.
+/// Number of room messages in flight during a burst.
 const BURST: usize = 200;
 
-/// Trials of all services. `idle` is the number of idle WebSockets, `most` the largest number of sessions.
+/// Builds the service trials. `idle` is the number of idle WebSocket sessions. Room trials that need more than `most`
+/// sessions are omitted.
 pub(in crate::compare) fn with_services(seconds: f64, idle: usize, most: usize) -> Vec<Trial> {
     let mut trials = rooms(seconds);
     trials.retain(|trial| trial.scenario.sessions() <= most);
@@ -46,25 +47,25 @@ fn rooms(seconds: f64) -> Vec<Trial> {
         })
     };
     vec![
-        trial("burst in 1 room of 10 people, kept", burst(10))
+        trial("burst in 1 room of 10 occupants, stored", burst(10))
             .row(Measure::Rate, Target::None)
             .row(Measure::P99, Target::None),
-        trial("burst in 1 room of 100 people, kept", burst(100)).row(Measure::Cpu, Target::Times(3.0)),
-        trial("10 rooms of 100 people, saturated, no-store", room(10, 100, false))
+        trial("burst in 1 room of 100 occupants, stored", burst(100)).row(Measure::Cpu, Target::Times(3.0)),
+        trial("10 rooms of 100 occupants, saturated, no-store", room(10, 100, false))
             .row(Measure::Cpu, Target::Times(2.0))
             .row(Measure::P99, Target::None),
-        trial("2 rooms of 500 people, saturated, no-store", room(2, 500, false))
+        trial("2 rooms of 500 occupants, saturated, no-store", room(2, 500, false))
             .row(Measure::Cpu, Target::None)
             .row(Measure::P99, Target::None),
         trial(
-            "1 room of 5000 people, without presences, saturated, no-store",
+            "1 room of 5000 occupants, no presence broadcast, saturated, no-store",
             room(1, 5_000, true),
         )
         .row(Measure::Cpu, Target::None)
         .row(Measure::P99, Target::None)
         .row(Measure::Bytes, Target::None),
         trial(
-            "1 room of 10000 people, without presences, saturated, no-store",
+            "1 room of 10000 occupants, no presence broadcast, saturated, no-store",
             room(1, 10_000, true),
         )
         .row(Measure::Cpu, Target::None)
@@ -76,8 +77,9 @@ fn rooms(seconds: f64) -> Vec<Trial> {
     ]
 }
 
-/// The memory of the whole server, first without rooms. It differs by half from start to start, but rooms that a server
-/// keeps in memory would multiply it.
+/// Compares total server memory with and without idle rooms.
+///
+/// Usage varies by 50% between runs, but keeping the rooms in memory would increase it severalfold.
 fn idle_rooms() -> [Trial; 2] {
     let idle = Idle {
         sessions: SESSIONS_BESIDE_ROOMS,
@@ -103,27 +105,27 @@ fn websocket(seconds: f64, idle: usize) -> [Trial; 3] {
         ..Idle::default()
     });
     [
-        trial("idle by WebSocket", idle)
+        trial("idle over WebSocket", idle)
             .over(Security::WebSocket)
             .row(Measure::Bytes, Target::AtMost(18_432.0)),
-        trial("WebSocket: chat over TLS alone, saturated", chat.clone()).row(Measure::Cpu, Target::None),
-        trial("WebSocket: chat by WebSocket, saturated", chat)
+        trial("WebSocket: chat over direct TLS, saturated", chat.clone()).row(Measure::Cpu, Target::None),
+        trial("WebSocket: chat over WebSocket, saturated", chat)
             .over(Security::WebSocket)
             .row(Measure::Cpu, Target::None)
             .row(Measure::VersusTls, Target::AtMost(1.3)),
     ]
 }
 
-/// The baseline is nginx.
+/// Builds the upload and download trials, which use nginx as their baseline.
 fn files() -> impl Iterator<Item = Trial> {
     let names = match nginx::is_installed() {
         true => [
-            "upload of 100 MB by HTTP, each MB; baseline: nginx",
-            "download of 100 MB by HTTP, each MB; baseline: nginx",
+            "100 MB HTTP upload, per MB; baseline: nginx",
+            "100 MB HTTP download, per MB; baseline: nginx",
         ],
         false => [
-            "upload of 100 MB by HTTP, each MB; nginx is missing",
-            "download of 100 MB by HTTP, each MB; nginx is missing",
+            "100 MB HTTP upload, per MB; nginx not installed",
+            "100 MB HTTP download, per MB; nginx not installed",
         ],
     };
     names.into_iter().zip([false, true]).map(|(name, download)| {

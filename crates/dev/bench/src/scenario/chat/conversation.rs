@@ -1,4 +1,4 @@
-//! Traffic of the chat scenario: decides which account sends when, and matches received messages.
+//! Traffic generator for the chat scenario: schedules sends and matches them with deliveries.
 
 use super::Chat;
 use super::copies::Copies;
@@ -11,10 +11,10 @@ use crate::scenario::send_timer::SendTimer;
 use crate::wire::Writers;
 use std::time::Instant;
 
-/// Maximum number of messages in flight at a fixed rate. Above it the server is overloaded, and nothing more is sent.
+/// Cap on in-flight messages in fixed-rate mode. Beyond this, the server is considered overloaded and sending pauses.
 const OUTSTANDING_MAX: u64 = 100_000;
 
-/// All pairs. Account `n` sends to account `n ^ 1`, counted in lane `n`.
+/// State for all chat pairs. Account `n` sends to account `n ^ 1`, and lane `n` tracks those messages.
 #[derive(Debug)]
 pub(super) struct Conversation {
     lanes: Vec<Lane>,
@@ -22,16 +22,16 @@ pub(super) struct Conversation {
     templates: Vec<Template>,
     reader: Reader,
     window: u64,
-    /// Maximum number of unacknowledged stanzas per session. It limits the work that a server can postpone.
+    /// Per-session limit on unacked stanzas, which bounds how much work the server can defer.
     unacknowledged: u32,
     epoch: Instant,
     send_timer: Option<SendTimer>,
-    /// Account that has sent last, at a fixed rate.
+    /// Round-robin cursor for fixed-rate mode.
     turn: usize,
     is_on: bool,
     delivered: u64,
     sent: u64,
-    /// Latencies from sending to receiving a message.
+    /// End-to-end message latencies.
     pub(super) latency: Histogram,
 }
 
@@ -62,7 +62,7 @@ impl Conversation {
         }
     }
 
-    /// Starts sending, at the rate of `send_timer` or as fast as possible. All sessions must be available.
+    /// Starts sending, paced by `send_timer` if given and at full speed otherwise. All sessions must be available.
     pub(super) fn begin(&mut self, send_timer: Option<SendTimer>, sessions: &mut Sessions, out: &mut Writers) {
         self.is_on = true;
         self.send_timer = send_timer;
@@ -71,7 +71,7 @@ impl Conversation {
         }
     }
 
-    /// Stops sending, and requests the outstanding acknowledgements.
+    /// Stops sending and requests a final ack on every session.
     pub(super) fn end(&mut self, sessions: &mut Sessions, out: &mut Writers) {
         self.is_on = false;
         for account in 0..self.lanes.len() {
@@ -79,24 +79,24 @@ impl Conversation {
         }
     }
 
-    /// Messages that have arrived, without duplicates.
+    /// Returns the number of delivered messages, excluding duplicates.
     pub(super) fn delivered(&self) -> u64 {
         self.delivered
     }
 
-    /// Messages sent but not arrived, and missing copies.
+    /// Returns the number of messages and carbons still in flight.
     pub(super) fn outstanding(&self) -> u64 {
         self.sent - self.delivered + self.copies.outstanding()
     }
 
-    /// Stanzas that the server has not acknowledged.
+    /// Returns the number of stanzas that the server has not acked.
     pub(super) fn unacknowledged(&self, sessions: &Sessions) -> u64 {
         (0..self.lanes.len())
             .map(|account| u64::from(sessions.unacknowledged(account)))
             .sum()
     }
 
-    /// Delivery counts of the messages and of their copies.
+    /// Returns the delivery counts for messages and carbons combined.
     pub(super) fn deliveries(&self) -> DeliveryCounts {
         let lanes = self.lanes.iter().chain(self.copies.lanes());
         DeliveryCounts {
@@ -105,7 +105,7 @@ impl Conversation {
         }
     }
 
-    /// Sends until the window of messages in flight is full, or the maximum of unacknowledged stanzas is reached.
+    /// Sends until the account's window is full or it reaches the limit on unacked stanzas.
     fn fill(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
         if !self.is_on || self.send_timer.is_some() {
             return;
@@ -134,7 +134,7 @@ impl Conversation {
     }
 
     fn now(&self) -> u64 {
-        u64::try_from(self.epoch.elapsed().as_nanos()).expect("no benchmark runs for centuries")
+        u64::try_from(self.epoch.elapsed().as_nanos()).expect("elapsed nanoseconds should fit in a u64")
     }
 }
 

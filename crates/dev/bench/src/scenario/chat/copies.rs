@@ -1,18 +1,18 @@
-//! Copies of the messages for the second devices of both partners (XEP-0280).
+//! Tracks the carbons (XEP-0280) expected on the sender's and recipient's second devices.
 
 use super::lane::Lane;
 use super::stanza::Mark;
 
-/// Copies of all messages. Without second devices there are none.
+/// Delivery state for all carbons. Empty if the scenario has no second devices.
 #[derive(Debug)]
 pub(super) struct Copies {
-    /// For each sender: copies for its partner's second device, and for its own.
+    /// Per sender, one lane for the recipient's second device and one for the sender's own.
     lanes: Vec<[Lane; 2]>,
     outstanding: u64,
 }
 
 impl Copies {
-    /// `accounts`: number of accounts with a second device.
+    /// Creates a tracker for the given number of two-device accounts.
     pub(super) fn new(accounts: usize) -> Self {
         Self {
             lanes: (0..accounts).map(|_| <[Lane; 2]>::default()).collect(),
@@ -20,7 +20,7 @@ impl Copies {
         }
     }
 
-    /// Copies that have not arrived.
+    /// Returns the number of carbons still in flight.
     pub(super) fn outstanding(&self) -> u64 {
         self.outstanding
     }
@@ -29,7 +29,7 @@ impl Copies {
         self.lanes.iter().flatten()
     }
 
-    /// Records that `sender` has sent a message.
+    /// Records a message from `sender`, which should produce two carbons.
     pub(super) fn sent(&mut self, sender: usize) {
         for lane in self.lanes.get_mut(sender).into_iter().flatten() {
             lane.sent += 1;
@@ -37,7 +37,7 @@ impl Copies {
         }
     }
 
-    /// Records that the second device of `account` has received a message.
+    /// Records a carbon received by the second device of `account`.
     pub(super) fn arrived(&mut self, account: usize, mark: Mark) {
         let senders = [account ^ 1, account];
         // Ignore a message that was delivered to the wrong account.

@@ -1,24 +1,24 @@
-//! One direction of a chat pair: counts sent, delivered, lost, duplicated and disordered messages.
+//! Detects lost, duplicated and reordered messages from their sequence numbers.
 
 use crate::report::DeliveryCounts;
 use std::collections::BTreeSet;
 
-/// Messages from one account to its partner, numbered from 0 on.
+/// A one-way flow of messages, with sequence numbers starting at 0.
 #[derive(Debug, Default)]
 pub(in crate::scenario) struct Lane {
     pub(in crate::scenario) sent: u64,
-    /// Messages that have arrived, without duplicates.
+    /// Messages received, excluding duplicates.
     pub(in crate::scenario) delivered: u64,
-    /// The highest number that has arrived, plus 1.
+    /// One past the highest sequence number received.
     expected: u64,
-    /// Numbers below `expected` that have not arrived.
+    /// Gaps in the sequence below `expected`.
     missing: BTreeSet<u64>,
     duplicated: u64,
     disordered: u64,
 }
 
 impl Lane {
-    /// Records that message `number` has arrived. Returns whether it is the first time.
+    /// Records the receipt of message `number`. Returns `false` for a duplicate.
     pub(in crate::scenario) fn arrived(&mut self, number: u64) -> bool {
         if number >= self.expected {
             self.missing.extend(self.expected..number);
@@ -33,7 +33,7 @@ impl Lane {
         true
     }
 
-    /// Messages sent but not arrived.
+    /// Returns the number of messages sent but not yet received.
     pub(in crate::scenario) fn outstanding(&self) -> u64 {
         self.sent - self.delivered
     }

@@ -18,58 +18,58 @@ pub(super) use stanza::{Reader, Run, Template};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Messages count as lost if none has arrived and none was acknowledged for this time.
+/// Outstanding messages count as lost after this long without a delivery or an ack.
 const LOST_AFTER: Duration = Duration::from_secs(3);
 
-/// Delay before the first message in a cluster. A client may be available on its server before the other nodes know it;
-/// their messages would then be stored as offline messages.
+/// Delay before the first message in a cluster. A session becomes available on its own node before its peers learn of
+/// it, and messages sent in that window would go to the offline queue.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Options of the chat scenario.
+/// Parameters for the chat scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Chat {
     /// Number of sessions; must be even.
     #[arg(long, default_value_t = Self::default().sessions)]
     pub sessions: usize,
-    /// Messages that each session may have in flight. With 1, each message needs its own packet, as in real chats; with
-    /// more, messages share packets and socket calls.
+    /// Maximum messages in flight per session. With 1, each message takes its own packet, as in real chats; larger
+    /// windows let messages share packets and system calls.
     #[arg(long, default_value_t = Self::default().window)]
     pub window: u32,
-    /// Messages per second, by all sessions together. Default: as many as possible.
+    /// Total messages per second across all sessions. Unlimited by default.
     #[arg(long)]
     pub rate: Option<u32>,
     /// Enable stream management (XEP-0198) on every session.
     #[arg(long)]
     pub sm: bool,
-    /// With stream management: number of stanzas between acknowledgement requests.
+    /// Number of stanzas between ack requests (with --sm).
     #[arg(long, default_value_t = Self::default().ask_every)]
     pub ask_every: u32,
-    /// With stream management: maximum number of unacknowledged stanzas per session.
+    /// Maximum number of unacked stanzas per session (with --sm).
     #[arg(long, default_value_t = Self::default().unacknowledged)]
     pub unacknowledged: u32,
-    /// Allow the server to store messages: leave out the hint `no-store` (XEP-0334).
+    /// Let the server store messages by omitting the `no-store` hint (XEP-0334).
     #[arg(long)]
     pub store: bool,
     /// Send to full JIDs instead of bare ones.
     #[arg(long)]
     pub full: bool,
-    /// Log each account in with a second device, too. It gets copies of all messages (XEP-0280).
+    /// Connect a second device per account that receives carbons (XEP-0280).
     #[arg(long)]
     pub carbons: bool,
-    /// Length of the message text.
+    /// Message body length in bytes.
     #[arg(long, default_value_t = Self::default().text)]
     pub text: usize,
-    /// Seconds of chat before the measurement.
+    /// Warm-up duration in seconds.
     #[arg(long, default_value_t = Self::default().warm_up)]
     pub warm_up: f64,
-    /// Seconds to measure.
+    /// Measurement duration in seconds.
     #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: f64,
 }
 
 impl Chat {
-    /// Time without progress after which the missing messages count as lost. A database that is saturated on the same machine
-    /// can hold a server up for some seconds.
+    /// Returns how long to wait without progress before counting outstanding messages as lost. A saturated database on
+    /// the same machine can stall the server for several seconds.
     fn patience(&self) -> Duration {
         if self.store && self.rate.is_none() {
             10 * LOST_AFTER
@@ -99,7 +99,7 @@ impl Default for Chat {
 }
 
 impl Chat {
-    /// Logs all sessions in, runs the chat, measures, and waits for the last messages.
+    /// Logs in all sessions, warms up, measures, and then drains the messages still in flight.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         ensure!(
             self.sessions >= 2 && self.sessions.is_multiple_of(2),
@@ -107,7 +107,7 @@ impl Chat {
         );
         ensure!(
             self.ask_every < self.unacknowledged,
-            "an acknowledgement is requested after {} stanzas, but only {} may be unacknowledged",
+            "--ask-every ({}) must be less than --unacknowledged ({})",
             self.ask_every,
             self.unacknowledged
         );
@@ -158,7 +158,7 @@ impl Chat {
         })
     }
 
-    /// Number of sessions, with the second device of each account.
+    /// Returns the total number of sessions, including second devices.
     pub(super) fn devices(&self) -> usize {
         if self.carbons { 2 * self.sessions } else { self.sessions }
     }
@@ -177,13 +177,13 @@ impl fmt::Display for Chat {
             Some(rate) => write!(f, ", {rate} messages/s")?,
             None => write!(f, ", saturated (window {})", self.window)?,
         }
-        f.write_str(if self.store { ", kept" } else { ", no-store" })?;
-        f.write_str(if self.carbons { ", copied" } else { "" })?;
+        f.write_str(if self.store { ", stored" } else { ", no-store" })?;
+        f.write_str(if self.carbons { ", carbons" } else { "" })?;
         f.write_str(if self.sm { ", acknowledged" } else { "" })
     }
 }
 
-/// Stops sending, and waits until all messages have arrived or count as lost.
+/// Stops sending and waits until every message is delivered and acked, or progress stalls for `patience`.
 fn wait_for_last_messages(
     hub: &mut Hub,
     fleet: &mut Fleet<'_, Conversation>,

@@ -1,35 +1,38 @@
-//! The chat message. It is rendered once for each sender, with gaps for three numbers in the text, which every server
-//! forwards unchanged.
+//! Pre-rendered chat messages.
+//!
+//! Each message carries its lane, sequence number and send time in the body, which every server forwards unchanged. The
+//! fields have a fixed width, so they can be patched into a per-sender template.
 
 use memchr::memmem::Finder;
 use std::fmt::Write as _;
 
-/// Start of the text; three numbers of fixed length follow.
+/// Body prefix, followed by the run ID and the three numeric fields.
 const MARK: &str = "bench-";
 const DIGITS: usize = 16;
 
-/// Start of all message texts of one run. It is unique, because a server may still deliver messages of an earlier run.
+/// A body prefix unique to one run, since the server may still be delivering messages from an earlier run.
 #[derive(Clone, Debug)]
 pub(in crate::scenario) struct Run(String);
 
 impl Run {
-    /// Creates a run with a random ID.
+    /// Generates a random ID.
     pub(in crate::scenario) fn new() -> Result<Self, getrandom::Error> {
         Ok(Self(format!("{MARK}{:0DIGITS$x}:", getrandom::u64()?)))
     }
 
-    /// Name of the run, for addresses.
+    /// Returns the ID in a form that is valid in a JID localpart.
     pub(in crate::scenario) fn name(&self) -> &str {
         self.0.trim_end_matches(':')
     }
 }
 
-/// Message template of one sender.
+/// One sender's pre-rendered message.
 #[derive(Debug)]
 pub(in crate::scenario) struct Template {
     bytes: Vec<u8>,
-    /// Offsets of the sequence number: in the stanza's id, in the text and in the origin-id.
+    /// Offsets of the sequence number in the `id` attribute, the body and the `<origin-id/>`.
     numbers: [usize; 3],
+    /// Offset of the send time in the body.
     stamp: usize,
 }
 
@@ -38,7 +41,7 @@ impl Template {
         Self::of_type("chat", run, lane, to, text, store)
     }
 
-    /// Template of a message with this `type`.
+    /// Like `new`, but with `kind` as the message's `type` attribute.
     pub(in crate::scenario) fn of_type(kind: &str, run: &Run, lane: usize, to: &str, text: usize, store: bool) -> Self {
         let mut rest = String::new();
         let _ = write!(rest, "<message type='{kind}' to='{to}' id='{lane:x}-");
@@ -70,7 +73,7 @@ impl Template {
         }
     }
 
-    /// Appends message `number`, sent at `stamp`.
+    /// Appends a message with the given sequence number and send time to `outbox`.
     pub(in crate::scenario) fn write(&self, outbox: &mut Vec<u8>, number: u64, stamp: u64) {
         let start = outbox.len();
         outbox.extend_from_slice(&self.bytes);
@@ -83,20 +86,21 @@ impl Template {
     }
 }
 
-/// The three numbers of a received message.
+/// The tracking fields embedded in a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario) struct Mark {
     pub(in crate::scenario) lane: u64,
     pub(in crate::scenario) number: u64,
+    /// Send time in nanoseconds since the scenario started.
     pub(in crate::scenario) stamp: u64,
 }
 
-/// Reads the numbers of a message.
+/// Extracts the tracking fields from received messages.
 #[derive(Debug)]
 pub(in crate::scenario) struct Reader(Finder<'static>);
 
 impl Reader {
-    /// Creates a reader that ignores messages of other runs.
+    /// Creates a reader that ignores messages from other runs.
     pub(in crate::scenario) fn new(run: &Run) -> Self {
         Self(Finder::new(&run.0).into_owned())
     }
@@ -116,7 +120,7 @@ impl Reader {
     }
 }
 
-/// Formats a number as hexadecimal digits, which is the cheapest way.
+/// Formats a number as fixed-width hex, which is cheaper than decimal.
 fn digits(value: u64) -> [u8; DIGITS] {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let mut digits = [b'0'; DIGITS];
@@ -144,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_message_is_read_with_the_numbers_written_into_it() {
-        let run = Run::new().expect("the system's random source works");
+        let run = Run::new().expect("system RNG should be available");
         let template = Template::new(&run, 11, "a@b", 120, false);
         let mut outbox = b"before".to_vec();
         template.write(&mut outbox, 0xfeed, 0x0123_4567_89ab);

@@ -1,16 +1,15 @@
-//! Minimal HTTP client that sends and receives files.
+//! A minimal blocking HTTP client for uploads and downloads.
 
 use anyhow::{Context as _, ensure};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Bytes that are written or read at a time.
 const PIECE: usize = 256 << 10;
-/// Timeout without any progress of the server.
+/// Socket read and write timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Uploads a file of this size.
+/// Uploads a dummy file of the given size.
 pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
     let headers = format!("Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n");
     let mut stream = request("PUT", url, &headers)?;
@@ -19,13 +18,13 @@ pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
     while remaining > 0 {
         let length = remaining.min(PIECE as u64);
         let written = stream.write_all(&piece[..usize::try_from(length)?]);
-        written.context("the server ended the upload")?;
+        written.context("server aborted the upload")?;
         remaining -= length;
     }
     read_head(&mut BufReader::new(stream))
 }
 
-/// Downloads a file, and returns its size.
+/// Downloads a file, discarding its contents, and returns its size.
 pub(super) fn get(url: &str) -> anyhow::Result<u64> {
     let mut response = BufReader::new(request("GET", url, "")?);
     read_head(&mut response)?;
@@ -38,11 +37,11 @@ pub(super) fn get(url: &str) -> anyhow::Result<u64> {
     }
 }
 
-/// Connects and sends the head of a request.
+/// Connects and sends the request line and headers.
 fn request(method: &str, url: &str, headers: &str) -> anyhow::Result<TcpStream> {
     let parts = url.strip_prefix("http://").and_then(|rest| rest.split_once('/'));
-    let (host, path) = parts.with_context(|| format!("{url:?} is no address for HTTP without TLS"))?;
-    let mut stream = TcpStream::connect(host).with_context(|| format!("cannot connect to {host}"))?;
+    let (host, path) = parts.with_context(|| format!("{url:?} is not a plain HTTP URL"))?;
+    let mut stream = TcpStream::connect(host).with_context(|| format!("failed to connect to {host}"))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
     let head = format!("{method} /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\r\n");
@@ -50,13 +49,13 @@ fn request(method: &str, url: &str, headers: &str) -> anyhow::Result<TcpStream> 
     Ok(stream)
 }
 
-/// Reads the head of a response. Fails unless the request was successful.
+/// Consumes the status line and headers, failing unless the status is 2xx.
 fn read_head(response: &mut BufReader<TcpStream>) -> anyhow::Result<()> {
     let mut status = String::new();
     response.read_line(&mut status)?;
     ensure!(
         status.starts_with("HTTP/1.1 2"),
-        "the server answered {:?}",
+        "unexpected HTTP status {:?}",
         status.trim_end()
     );
     let mut header = String::new();
@@ -72,23 +71,23 @@ mod tests {
     use std::net::TcpListener;
     use std::thread::{self, JoinHandle};
 
-    /// Answers one request, and returns the number of bytes in its body.
+    /// Serves a single request. Returns the URL and a thread that yields the request body's length.
     fn server(response: &'static str) -> (String, JoinHandle<usize>) {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let url = format!("http://{}/a?b=c", listener.local_addr().expect("an address"));
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind listener");
+        let url = format!("http://{}/a?b=c", listener.local_addr().expect("get local address"));
         let thread = thread::spawn(move || {
-            let mut request = BufReader::new(listener.accept().expect("a client").0);
+            let mut request = BufReader::new(listener.accept().expect("accept connection").0);
             let (mut header, mut length) = (String::new(), 0);
-            while request.read_line(&mut header).expect("a head") > 2 {
+            while request.read_line(&mut header).expect("read header") > 2 {
                 if let Some(value) = header.strip_prefix("Content-Length: ") {
-                    length = value.trim_end().parse().expect("a number");
+                    length = value.trim_end().parse().expect("parse Content-Length");
                 }
                 header.clear();
             }
             let mut body = vec![0; length];
-            request.read_exact(&mut body).expect("the whole body");
+            request.read_exact(&mut body).expect("read body");
             let stream = request.get_mut();
-            stream.write_all(response.as_bytes()).expect("the client reads");
+            stream.write_all(response.as_bytes()).expect("write response");
             body.len()
         });
         (url, thread)
@@ -97,10 +96,10 @@ mod tests {
     #[test]
     fn files_are_sent_and_received_completely() {
         let (url, thread) = server("HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n");
-        put(&url, 600_000).expect("success");
-        assert_eq!(thread.join().expect("no panic"), 600_000);
+        put(&url, 600_000).expect("upload");
+        assert_eq!(thread.join().expect("join server thread"), 600_000);
         let (url, _thread) = server("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello");
-        assert_eq!(get(&url).expect("success"), 5);
+        assert_eq!(get(&url).expect("download"), 5);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! File scenario (XEP-0363): a client requests addresses for a file by XMPP, and transfers it by HTTP without TLS.
+//! File transfer scenario (XEP-0363): a client requests an upload slot, then transfers the file over plain HTTP.
 
 mod http;
 mod slot;
@@ -8,16 +8,15 @@ use super::meter::Meter;
 use crate::report::Report;
 use anyhow::ensure;
 
-/// Bytes of a megabyte.
 const MEGABYTE: u64 = 1_000_000;
 
-/// Options of the file scenario.
+/// Parameters for the file transfer scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Files {
-    /// Size of the file in megabytes.
+    /// File size in megabytes.
     #[arg(long, default_value_t = Self::default().megabytes)]
     pub megabytes: u64,
-    /// Measure the download of the file, not its upload.
+    /// Measure the download instead of the upload.
     #[arg(long)]
     pub download: bool,
 }
@@ -32,7 +31,7 @@ impl Default for Files {
 }
 
 impl Files {
-    /// Uploads one file, and downloads it if that is to be measured.
+    /// Uploads one file and, if `download` is set, downloads it again. Reports only the last transfer.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         let server = context.server;
         let bytes = self.megabytes * MEGABYTE;
@@ -46,7 +45,7 @@ impl Files {
             measured = meter.stop()?;
             ensure!(
                 received == bytes,
-                "the file has {bytes} bytes, but {received} were received"
+                "expected {bytes} bytes, received {received}"
             );
         }
         let name = if self.download { "download" } else { "upload" };

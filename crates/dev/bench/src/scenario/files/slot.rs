@@ -1,4 +1,4 @@
-//! Addresses for one file (XEP-0363 §4).
+//! Requests an upload slot (XEP-0363 §4).
 
 use crate::client::{Fleet, Goal, Sessions, Traffic};
 use crate::scan;
@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 const ID: &str = "slot";
 
-/// Addresses for the upload and the download.
+/// The upload and download URLs for one file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) put: String,
     pub(super) get: String,
 }
 
-/// Logs a client in, and requests the addresses.
+/// Logs in a client and requests a slot for a file of the given size.
 pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Result<Slot> {
     let iq = format!(
         "<iq type='get' id='{ID}' to='upload.{}'><request xmlns='urn:xmpp:http:upload:0' filename='bench' \
@@ -34,13 +34,13 @@ pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Resul
     while fleet.traffic.0.is_empty() {
         ensure!(
             Instant::now() < end,
-            "the server does not answer the request for an upload"
+            "timed out waiting for an upload slot"
         );
         hub.round(&mut fleet, Some(Duration::from_millis(100)))?;
     }
     close_all(&mut hub, &mut fleet, 1)?;
     let answer = &fleet.traffic.0;
-    Slot::parse(answer).with_context(|| format!("no address for an upload: {}", String::from_utf8_lossy(answer)))
+    Slot::parse(answer).with_context(|| format!("invalid upload slot response: {}", String::from_utf8_lossy(answer)))
 }
 
 impl Slot {
@@ -57,7 +57,7 @@ impl Slot {
     }
 }
 
-/// The server's answer; empty until it arrives.
+/// Captures the response to the slot request. Empty until it arrives.
 #[derive(Debug, Default)]
 struct Answer(Vec<u8>);
 

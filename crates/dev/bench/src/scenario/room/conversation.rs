@@ -1,4 +1,4 @@
-//! Traffic of the room scenario: decides who writes when, and matches received messages.
+//! Traffic generator for the room scenario: schedules sends and matches them with deliveries.
 
 use super::Room;
 use super::entrance::Entrance;
@@ -9,34 +9,34 @@ use crate::scenario::chat::{Lane, Reader, Run, Template};
 use crate::wire::Writers;
 use std::time::Instant;
 
-/// One room, whose messages are numbered from 0 on.
+/// Send state for one room. Sequence numbers start at 0.
 #[derive(Debug)]
 struct Discussion {
     template: Template,
     sent: u64,
-    /// Messages that have not arrived, counted for each recipient.
+    /// Pending deliveries (one per message and recipient).
     outstanding: usize,
-    /// Occupant who writes next.
+    /// Index of the occupant who sends next.
     turn: usize,
 }
 
-/// All rooms. Account `n` is in room `n / occupants`.
+/// State for all rooms. Account `n` is in room `n / occupants`.
 #[derive(Debug)]
 pub(super) struct Conversation {
     pub(super) entrance: Entrance,
     discussions: Vec<Discussion>,
-    /// Received messages, by account.
+    /// Receive state, indexed by account.
     lanes: Vec<Lane>,
     occupants: usize,
     window: usize,
     reader: Reader,
     epoch: Instant,
     is_on: bool,
-    /// Messages that have arrived, counted for each recipient, without duplicates.
+    /// Completed deliveries (one per message and recipient), excluding duplicates.
     pub(super) delivered: u64,
-    /// Latencies from sending to receiving a message.
+    /// End-to-end latency of every delivery.
     pub(super) latency: Histogram,
-    /// The same for those who were the last to receive a message.
+    /// End-to-end latency to each message's last recipient.
     pub(super) last_recipients: Histogram,
 }
 
@@ -71,7 +71,7 @@ impl Conversation {
         }
     }
 
-    /// Sends the first messages in every room.
+    /// Fills the send window of every room.
     pub(super) fn begin(&mut self, sessions: &mut Sessions, out: &mut Writers) {
         self.is_on = true;
         for room in 0..self.discussions.len() {
@@ -81,12 +81,11 @@ impl Conversation {
         }
     }
 
-    /// Sends no more messages.
     pub(super) fn end(&mut self) {
         self.is_on = false;
     }
 
-    /// Messages that have not arrived, counted for each recipient.
+    /// Returns the number of pending deliveries across all rooms.
     pub(super) fn outstanding(&self) -> usize {
         self.discussions.iter().map(|discussion| discussion.outstanding).sum()
     }
@@ -111,7 +110,7 @@ impl Conversation {
         if is_sent {
             discussion.sent += 1;
             discussion.outstanding += self.occupants;
-            // The messages of different people have no order.
+            // Ordering is only guaranteed per sender, so larger windows stick to one.
             if self.window == 1 {
                 discussion.turn = (discussion.turn + 1) % self.occupants;
             }
@@ -119,7 +118,7 @@ impl Conversation {
     }
 
     fn now(&self) -> u64 {
-        u64::try_from(self.epoch.elapsed().as_nanos()).expect("no benchmark runs for centuries")
+        u64::try_from(self.epoch.elapsed().as_nanos()).expect("elapsed nanoseconds should fit in a u64")
     }
 }
 

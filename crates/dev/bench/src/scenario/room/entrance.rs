@@ -1,4 +1,4 @@
-//! Creates the rooms, and lets people enter and leave.
+//! Creates the rooms and drives joins and leaves.
 
 use super::Room;
 use super::conversation::Conversation;
@@ -12,24 +12,24 @@ use crate::wire::{Hub, Writers};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
-/// ID of the request that opens a room.
+/// IQ ID of the configuration request that unlocks a room.
 const OPEN: &str = "open-room";
-/// Number of times that somebody leaves a full room and enters again.
+/// Number of leave and rejoin cycles to time.
 const REPEATED_VISITS: usize = 20;
 
-/// Presences that the rooms have confirmed, and rooms that are open.
+/// Tracks which joins, leaves and unlock requests the rooms have confirmed.
 #[derive(Debug)]
 pub(super) struct Entrance {
-    /// Addresses of the occupants: each that of the room, with a nickname.
+    /// Each account's `room@service/nick` JID.
     places: Vec<String>,
-    /// Accounts whose last presence is not confirmed yet.
+    /// Per account, whether its last presence is still unconfirmed.
     is_waiting: Vec<bool>,
     confirmed: usize,
     opened: usize,
     refusal: Option<String>,
 }
 
-/// Lets the first occupant of each room create it, and the others enter afterwards, a few at a time.
+/// Has each room's first occupant create and unlock it, then joins the remaining occupants in batches.
 pub(super) fn fill(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, options: &Room) -> anyhow::Result<()> {
     let is_owner = |account: &usize| account.is_multiple_of(options.occupants);
     let (owners, others): (Vec<usize>, Vec<usize>) = (0..options.accounts()).partition(is_owner);
@@ -56,7 +56,7 @@ fn enter(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, accounts: &[usize])
     Ok(())
 }
 
-/// Lets the last occupant leave the full room and enter again, several times. Adds the latencies to `times`.
+/// Has the last occupant repeatedly leave and rejoin, and records the latencies in `times`.
 pub(super) fn repeat_visit(
     hub: &mut Hub,
     fleet: &mut Fleet<'_, Conversation>,
@@ -71,7 +71,7 @@ pub(super) fn repeat_visit(
     Ok(())
 }
 
-/// Sends a presence, and records the time until the room has confirmed it.
+/// Sends presence and records how long the room takes to confirm it.
 fn time_presence(
     hub: &mut Hub,
     fleet: &mut Fleet<'_, Conversation>,
@@ -88,7 +88,7 @@ fn time_presence(
     Ok(())
 }
 
-/// Handles events until `count` is `expected`.
+/// Drives the event loop until `count` reaches `expected`.
 fn wait_until(
     hub: &mut Hub,
     fleet: &mut Fleet<'_, Conversation>,
@@ -99,18 +99,18 @@ fn wait_until(
     while count(&fleet.traffic.entrance) < expected {
         hub.round(fleet, Some(Duration::from_millis(100)))?;
         if let Some(refusal) = &fleet.traffic.entrance.refusal {
-            bail!("the server refused a request for a room: {refusal}");
+            bail!("server rejected a room request: {refusal}");
         }
         if Instant::now() > end {
             let confirmed = fleet.traffic.entrance.confirmed;
-            bail!("timeout: the rooms have confirmed only {confirmed} presences");
+            bail!("timed out with only {confirmed} joins and leaves confirmed");
         }
     }
     Ok(())
 }
 
 impl Entrance {
-    /// The rooms have new names in every run, because a server may still know those of an earlier run.
+    /// Creates a tracker. Room names include the run ID because rooms from an earlier run may still exist.
     pub(super) fn new(options: &Room, target: &Target, run: &Run) -> Self {
         let place = |account: usize| {
             let (room, service) = (account / options.occupants, &options.subdomain);
@@ -126,7 +126,7 @@ impl Entrance {
         }
     }
 
-    /// Address of the room of an account.
+    /// Returns the JID of the room that `account` joins.
     pub(super) fn room_of(&self, account: usize) -> &str {
         let place = self.places[account].as_str();
         place.split_once('/').map_or(place, |(room, _)| room)
@@ -141,14 +141,14 @@ impl Entrance {
         self.send_presence(account, " type='unavailable'/>", sessions, out);
     }
 
-    /// Sends a presence to the room, which ends with `rest`.
+    /// Sends presence to the account's occupant JID. `rest` is the XML that follows the `to` attribute.
     fn send_presence(&mut self, account: usize, rest: &str, sessions: &mut Sessions, out: &mut Writers) {
         self.is_waiting[account] = true;
         let presence = format!("<presence to='{}'{rest}", self.places[account]);
         sessions.send(account, out, |outbox| outbox.extend_from_slice(presence.as_bytes()));
     }
 
-    /// Opens a new room for others (XEP-0045 §10.1.2).
+    /// Submits a new room's configuration so that others can join (XEP-0045 §10.1.2).
     fn open(&self, owner: usize, hides: bool, sessions: &mut Sessions, out: &mut Writers) {
         let room = self.room_of(owner);
         let shown = "<field var='muc#roomconfig_presencebroadcast'><value>moderator</value></field>";
@@ -161,7 +161,7 @@ impl Entrance {
         sessions.send(owner, out, |outbox| outbox.extend_from_slice(iq.as_bytes()));
     }
 
-    /// A room confirms a presence by sending it back.
+    /// Watches for the self-presence that confirms a pending join or leave.
     pub(super) fn presence(&mut self, account: usize, presence: &[u8]) {
         if !self.is_waiting[account] {
             return;

@@ -1,4 +1,5 @@
-//! Room scenario (XEP-0045): everybody in a room gets each message. When all have it, the next occupant writes.
+//! Room scenario (XEP-0045): occupants take turns sending, each waiting until the previous message has reached the
+//! whole room.
 
 mod conversation;
 mod entrance;
@@ -15,40 +16,40 @@ use conversation::Conversation;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Messages count as lost if they have not arrived after this time.
+/// Messages still outstanding this long after sending stops count as lost.
 const LOST_AFTER: Duration = Duration::from_secs(3);
-/// Delay before the memory is measured.
+/// Delay before sampling memory usage.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Options of the room scenario.
+/// Parameters for the room scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Room {
     /// Number of rooms.
     #[arg(long, default_value_t = Self::default().rooms)]
     pub rooms: usize,
-    /// Number of people in each room.
+    /// Number of occupants per room.
     #[arg(long, default_value_t = Self::default().occupants)]
     pub occupants: usize,
-    /// Messages that are on their way in each room. With more than one, the same person writes them all.
+    /// Messages in flight per room. If greater than 1, a single occupant sends them all.
     #[arg(long, default_value_t = Self::default().window)]
     pub window: usize,
-    /// Hide everybody but the owner of the room, as is usual in very large rooms. Otherwise each newcomer causes two
-    /// presences for everybody who is there.
+    /// Broadcast only the owner's presence, as is usual in very large rooms. Otherwise, each join generates two
+    /// presence stanzas per existing occupant.
     #[arg(long)]
     pub hidden: bool,
-    /// First part of the rooms' domain.
+    /// Subdomain of the MUC service.
     #[arg(long, default_value_t = Self::default().subdomain)]
     pub subdomain: String,
-    /// Allow the server to store messages: leave out the hint `no-store` (XEP-0334).
+    /// Let the server store messages by omitting the `no-store` hint (XEP-0334).
     #[arg(long)]
     pub store: bool,
-    /// Length of the message text.
+    /// Message body length in bytes.
     #[arg(long, default_value_t = Self::default().text)]
     pub text: usize,
-    /// Seconds of chat before the measurement.
+    /// Warm-up duration in seconds.
     #[arg(long, default_value_t = Self::default().warm_up)]
     pub warm_up: f64,
-    /// Seconds to measure.
+    /// Measurement duration in seconds.
     #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: f64,
 }
@@ -70,16 +71,17 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Number of accounts. Each is in one room.
+    /// Returns the number of accounts needed. Each joins exactly one room.
     #[must_use]
     pub fn accounts(&self) -> usize {
         self.rooms * self.occupants
     }
 
-    /// Logs all accounts in, fills the rooms, measures the messages, and waits for the last ones. The memory is that of
-    /// the occupants, without their sessions. At last, one of them leaves and enters again.
+    /// Fills the rooms, measures message fan-out, and finally times one occupant leaving and rejoining.
+    ///
+    /// The reported memory growth covers room occupancy only, not the underlying sessions.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
-        ensure!(self.accounts() > 0, "nobody is in a room");
+        ensure!(self.accounts() > 0, "--rooms and --occupants must be at least 1");
         let server = context.server;
         let mut hub = Hub::new()?;
         let conversation = Conversation::new(self, context.target, &Run::new()?);
@@ -107,7 +109,8 @@ impl Room {
         })
     }
 
-    /// Returns the server's memory before the first has entered a room and after the last, and the time between them.
+    /// Logs in all accounts and joins the rooms. Returns the server's memory before and after the joins, and how long
+    /// they took.
     fn fill(
         &self,
         hub: &mut Hub,
@@ -144,12 +147,12 @@ impl Room {
 
 impl fmt::Display for Room {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} rooms with {} people, ", self.rooms, self.occupants)?;
-        f.write_str(if self.store { "kept" } else { "no-store" })
+        write!(f, "{} rooms with {} occupants, ", self.rooms, self.occupants)?;
+        f.write_str(if self.store { "stored" } else { "no-store" })
     }
 }
 
-/// Stops writing, and waits until all messages have arrived or count as lost.
+/// Stops sending and waits up to `LOST_AFTER` for the messages still in flight.
 fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>) -> anyhow::Result<()> {
     fleet.traffic.end();
     let end = Instant::now() + LOST_AFTER;

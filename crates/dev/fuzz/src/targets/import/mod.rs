@@ -1,11 +1,11 @@
-//! `hearth account import`: XEP-0227 with its includes, Openfire's own format, and lines of JSON.
+//! Fuzzes `hearth account import` with XEP-0227 (including XInclude), Openfire's export format and JSON Lines.
 //!
-//! The input is a folder of files, each after a line `=== NAME`. The first one is imported.
+//! The input describes a directory of files, each introduced by a `=== NAME` line. The first file is imported.
 //!
-//! Rules:
-//! - Nothing is read from outside the folder, not even through the symbolic link `link.xml` in it.
-//! - The account `vera@localhost`, which exists already, does not change.
-//! - The export of an imported account is well-formed, and so is all that its user gets after a login.
+//! Invariants:
+//! - Nothing outside the directory is read, even through the `link.xml` symlink inside it.
+//! - The existing account `vera@localhost` is not modified.
+//! - An imported account's export is well-formed, as is everything its user receives after logging in.
 
 use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
 
@@ -25,11 +25,11 @@ use crate::{
 };
 
 const EXISTING: &str = "vera@localhost";
-/// Text that is only in the file outside the folder.
+/// Canary string that appears only in the file outside the import directory.
 const SECRET: &str = "zq7-secret";
-/// Most imported accounts that log in.
+/// Maximum number of imported accounts to log in.
 const LOGINS_MAX: u32 = 4;
-/// Stanzas with which a client reads its data.
+/// Stanzas that a client sends after login to fetch all of its data.
 const LOGIN: [&str; 7] = [
     "<iq type='get' id='a'><query xmlns='jabber:iq:roster'/></iq>",
     "<presence/>",
@@ -63,7 +63,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
                     },
                 )
                 .await;
-            imported.expect("wrong records are part of the result");
+            imported.expect("invalid records should be reported in the result, not as an error");
         }
         assert_eq!(export(&server.operations, EXISTING).await, before);
         let list = ExportAccounts {
@@ -72,7 +72,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
             page: Page::first(LOGINS_MAX),
         };
         let accounts = server.operations.call(&root(), list).await;
-        let accounts = accounts.expect("the accounts can be listed").records;
+        let accounts = accounts.expect("failed to list accounts").records;
         for account in accounts.iter().filter(|account| account.jid != EXISTING) {
             export(&server.operations, &account.jid).await;
             log_in(&server, &account.jid).await;
@@ -82,17 +82,17 @@ pub(crate) fn run(input: &[u8]) -> bool {
 }
 
 async fn import_folder(services: &Services, files: &[(String, Vec<u8>)]) {
-    let outside = tempfile::tempdir().expect("there is a place for temporary files");
+    let outside = tempfile::tempdir().expect("failed to create a temporary directory");
     let (folder, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
     let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
-    fs::create_dir(&folder).expect("the folder is created");
-    fs::write(&secret, user).expect("the file is written");
-    symlink(&secret, folder.join("link.xml")).expect("the link is created");
+    fs::create_dir(&folder).expect("failed to create the import directory");
+    fs::write(&secret, user).expect("failed to write the canary file");
+    symlink(&secret, folder.join("link.xml")).expect("failed to create the symlink");
     let first = folder.join("first.xml");
-    fs::write(&first, &files[0].1).expect("the file is written");
+    fs::write(&first, &files[0].1).expect("failed to write the import file");
     for (name, content) in &files[1..] {
         if name.chars().all(char::is_alphanumeric) {
-            // The name may be too long.
+            // Ignore errors, since the fuzzed name may be too long.
             let _ = fs::write(folder.join(format!("{name}.xml")), content);
         }
     }
@@ -100,9 +100,9 @@ async fn import_folder(services: &Services, files: &[(String, Vec<u8>)]) {
     import_file(services, &first, has_secret).await;
 }
 
-/// Imports as the command does: one account at a time, and its archive in between.
+/// Imports a file the way the CLI does: one account at a time, each with its archive.
 async fn import_file(services: &Services, path: &Path, has_secret: bool) {
-    let source = Box::new(Cursor::new(fs::read(path).expect("the file is there")));
+    let source = Box::new(Cursor::new(fs::read(path).expect("failed to read the import file")));
     for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
         let (host, user, archive) = match found {
             Found::Account {
@@ -111,18 +111,18 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
                 archive,
                 replaced_in,
             } => {
-                assert!(replaced_in != Some(0), "lines count from 1");
+                assert!(replaced_in != Some(0), "line numbers must start at 1");
                 (host, user, archive)
             }
             Found::Problem { place, why } => {
-                assert!(!why.is_empty(), "{place} is refused without a reason");
+                assert!(!why.is_empty(), "{place} was rejected without a reason");
                 continue;
             }
         };
         let address = reader::address(&host, &user);
         let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
         let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
-        assert!(has_secret || !document.contains(SECRET), "a file outside was read");
+        assert!(has_secret || !document.contains(SECRET), "import read a file outside its directory");
         if let Some(archive) = archive {
             import_archive(services, &address, &document, archive).await;
         }
@@ -133,8 +133,8 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
 async fn import_archive(services: &Services, address: &str, document: &str, archive: ArchiveFile) {
     let created = services.call(&root(), import_of(document, true)).await;
     if created.is_ok_and(|imported| imported.created == 1) {
-        let mut parts = archive.into_parts().expect("the temporary file is there");
-        while let Some(part) = parts.next_part().expect("the temporary file can be read") {
+        let mut parts = archive.into_parts().expect("failed to open the temporary file");
+        while let Some(part) = parts.next_part().expect("failed to read the temporary file") {
             let _ = services
                 .call(
                     &root(),
@@ -165,14 +165,14 @@ async fn export(services: &Services, address: &str) -> String {
             },
         )
         .await;
-    let document = parts.expect("an account can be exported").try_concat().await;
-    let document = String::from_utf8(document.expect("its archive can be exported")).expect("it is UTF-8");
+    let document = parts.expect("failed to export the account").try_concat().await;
+    let document = String::from_utf8(document.expect("failed to export the archive")).expect("export is not UTF-8");
     assert_well_formed(document.as_bytes());
     document
 }
 
 async fn log_in(server: &Server, address: &str) {
-    let full: Jid = format!("{address}/r").parse().expect("an account has a valid address");
+    let full: Jid = format!("{address}/r").parse().expect("imported account has an invalid JID");
     let Some(mut client) = server.client(&full).await else {
         return;
     };

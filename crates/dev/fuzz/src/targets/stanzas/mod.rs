@@ -1,21 +1,22 @@
-//! Stanzas of many senders, through all features and services.
+//! Fuzzes all features and services with stanzas from multiple senders.
 //!
-//! | step | meaning |
+//! | Step | Action |
 //! |---|---|
-//! | `JID STANZA` | A local client sends the stanza, and logs in first if necessary. Or it comes from another server. |
-//! | `JID leaves`, `JID drops` | The client's session ends, with or without an acknowledgement of its last messages. |
-//! | `wait SECONDS` | Time passes. |
+//! | `JID STANZA` | Sends a stanza from a remote server or a local client, which logs in first if necessary. |
+//! | `JID leaves`, `JID drops` | Ends the client's session, with or without acking its latest messages. |
+//! | `wait SECONDS` | Advances the clock. |
 //!
-//! Recipients answer requests at once: with the next step if that is their answer, else with an error. `$id` is the
-//! last stanza id that anybody got, and `$sessionid` and `$subid` are the last values of these attributes.
+//! Recipients respond to IQ requests immediately, using the next step if it is a response from them and an error
+//! otherwise. `$id` expands to the most recently delivered stanza ID, and `$sessionid` and `$subid` to the latest
+//! values of those attributes.
 //!
-//! Before the input, `secrets.txt` runs. It gives `vera@localhost` private data, a contact and two rooms.
+//! The setup script `secrets.txt` runs first and gives `vera@localhost` private data, a contact and two rooms.
 //!
-//! Rules:
-//! - Each request gets exactly one answer.
+//! Invariants:
+//! - Every request gets exactly one response.
 //! - All output is well-formed.
-//! - Stanzas for other servers have a sender of this server.
-//! - Nobody gets a stanza with a forged sender or stanza id, or one of Vera's secrets: see `rules`.
+//! - Stanzas sent to remote servers have a local sender.
+//! - No delivered stanza has a forged sender or stanza ID, or leaks one of Vera's secrets (see `rules`).
 
 mod rules;
 
@@ -36,30 +37,30 @@ use crate::{
 };
 use rules::{KEEPER, RESERVED, Rules};
 
-/// Most sessions at a time.
+/// Maximum number of concurrent sessions.
 const CLIENTS_MAX: usize = 12;
-/// Most requests that one step may cause. More are a loop.
+/// Maximum number of requests that one step may trigger before we assume an infinite loop.
 const REQUESTS_MAX: usize = 1000;
 
-/// A server, and everybody who talks to it.
+/// The server under test, with its local clients and simulated remote servers.
 struct Stage {
     server: Server,
     clients: Vec<Client>,
     other_servers: OtherServers,
     from_other_servers: SenderQueues,
     rules: Rules,
-    /// Whether the steps are those of `secrets.txt`.
+    /// Whether the setup script is running.
     is_setup: bool,
-    /// Values for `$id` and the like.
+    /// Current values of placeholders such as `$id`.
     values: BTreeMap<&'static str, String>,
-    /// Requests of the steps so far, by id: the sender, and whether it has got the answer.
+    /// Requests sent by the script, mapping each IQ ID to its sender and whether the response has arrived.
     requests: BTreeMap<String, (Jid, bool)>,
-    /// Requests that wait for an answer of their recipient.
+    /// Delivered requests that their recipients have yet to respond to.
     to_answer: VecDeque<(Jid, Stanza)>,
     has_result: bool,
 }
 
-/// Returns whether a request of the input has succeeded.
+/// Returns whether any request in the input succeeded.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let mut stage = Stage::new(Server::start(time.open_database().await).await);
@@ -105,13 +106,13 @@ impl Stage {
             self.answer_requests(&mut steps).await;
             while request.as_ref().is_some_and(|id| self.is_awaited(id)) {
                 let xml = String::from_utf8_lossy(&argument);
-                patience.wait(&format!("{word} gets no answer to {xml}")).await;
+                patience.wait(&format!("{word} received no response to {xml}")).await;
                 self.answer_requests(&mut steps).await;
             }
         }
     }
 
-    /// The sender of a step; `None` if the input must not act for it.
+    /// Parses a step's sender. Returns `None` if the JID is invalid or reserved for the setup script.
     fn sender(&self, word: &str) -> Option<Jid> {
         let sender = word.parse::<Jid>().ok()?;
         let is_reserved = sender.bare_str() == KEEPER || sender.as_str().contains(RESERVED);
@@ -127,7 +128,7 @@ impl Stage {
         Stanza::parse(&self.values.iter().fold(xml.to_vec(), fill)).ok()
     }
 
-    /// Sends the stanza of a step. Returns its id if it is a request.
+    /// Sends a step's stanza and returns its ID if it is a request.
     async fn step(&mut self, sender: &Jid, xml: &[u8]) -> Option<String> {
         let mut stanza = self.parse(xml)?;
         if !self.is_setup {
@@ -142,7 +143,7 @@ impl Stage {
         id
     }
 
-    /// Passes a stanza to the router; `None` if no stream would do so.
+    /// Passes a stanza to the router, or returns `None` if no real stream would accept it.
     async fn send(&mut self, sender: &Jid, stanza: Stanza) -> Option<()> {
         if !self.is_local(sender) {
             stanza.to.as_ref().filter(|to| self.is_local(to))?;
@@ -168,7 +169,7 @@ impl Stage {
         client.end().await;
     }
 
-    /// Receives all stanzas, and answers the requests among them.
+    /// Receives stanzas and responds to requests until none are left.
     async fn answer_requests<'a>(&mut self, steps: &mut Peekable<impl Iterator<Item = (&'a str, Vec<u8>)>>) {
         for _ in 0..REQUESTS_MAX {
             self.receive();
@@ -191,12 +192,12 @@ impl Stage {
                 }
                 None => {
                     let refusal = request.bounce(&Condition::FeatureNotImplemented.into());
-                    refusal.expect("a request can be refused")
+                    refusal.expect("a request can always be bounced")
                 }
             };
             self.send(&recipient, answer).await;
         }
-        panic!("the server sends requests without end");
+        panic!("server is sending requests in a loop");
     }
 
     fn receive(&mut self) {
@@ -209,8 +210,8 @@ impl Stage {
             let xml = stanza.to_xml();
             assert_well_formed(xml.as_bytes());
             let is_ours = stanza.from.as_ref().is_some_and(|from| self.is_local(from));
-            assert!(is_ours, "another server gets a foreign sender: {xml}");
-            deliveries.push((stanza.to.clone().expect("it has a recipient"), stanza));
+            assert!(is_ours, "outbound s2s stanza has a non-local sender: {xml}");
+            deliveries.push((stanza.to.clone().expect("outbound s2s stanza has no recipient"), stanza));
         }
         for (recipient, stanza) in deliveries {
             self.rules.check(&recipient, &stanza);
@@ -238,15 +239,15 @@ impl Stage {
             return;
         };
         let xml = answer.to_xml();
-        assert_eq!(sender, recipient, "somebody else gets the answer {xml}");
-        assert!(!*is_answered, "{recipient} gets a second answer: {xml}");
+        assert_eq!(sender, recipient, "response delivered to the wrong recipient: {xml}");
+        assert!(!*is_answered, "{recipient} received a duplicate response: {xml}");
         *is_answered = true;
         let is_result = answer.kind == Kind::Iq(IqType::Result);
-        assert!(is_result || !self.is_setup, "secrets.txt fails: {xml}");
+        assert!(is_result || !self.is_setup, "request in secrets.txt failed: {xml}");
         self.has_result |= is_result;
     }
 
-    /// Whether the sender of a request still waits for the answer.
+    /// Returns whether a request's sender is still connected and waiting for the response.
     fn is_awaited(&self, id: &str) -> bool {
         let (sender, is_answered) = &self.requests[id];
         !is_answered && (!self.is_local(sender) || self.position(sender).is_some())

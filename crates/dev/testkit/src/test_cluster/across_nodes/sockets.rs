@@ -1,8 +1,9 @@
 //! Runs a socket story across nodes.
 //!
-//! [`Server::client`] gives each full JID a node of its own, on which it also resumes. The story's [`Server`] is node 1
-//! and gets only the connections that the story opens by hand. The cluster settles before each `Server::client` and
-//! resumption, and wherever a client synchronises with its server (`all`, `settle`).
+//! [`Server::client`] assigns each full JID its own node, which the client also uses for resumption. The story's
+//! [`Server`] is node 1 and handles only the connections that the story opens manually. The cluster settles before each
+//! `Server::client` call and resumption, and whenever a client synchronizes with its server (`Client::all`,
+//! `SmClient::settle`).
 
 use std::{
     net::SocketAddr,
@@ -29,9 +30,9 @@ pub(crate) struct SocketCluster {
     cluster: Arc<ClusterHarness>,
     routers: Vec<Arc<Router>>,
     client_nodes: Vec<Server>,
-    /// The client of each node, in the order of `client_nodes`.
+    /// The client assigned to each node, indexed like `client_nodes`.
     clients: Mutex<Vec<Jid>>,
-    /// Held while frames are delivered, which keeps each link in order.
+    /// Held while delivering frames, to preserve per-link ordering.
     delivery: Arc<AsyncMutex<()>>,
     delivery_task: JoinHandle<()>,
 }
@@ -65,7 +66,7 @@ impl SocketCluster {
         this
     }
 
-    /// The direct TLS address of the node reserved for this client.
+    /// Returns the direct TLS socket address of the node reserved for this client.
     pub(crate) fn address_for(&self, client: &Jid) -> SocketAddr {
         let mut clients = self.clients.lock();
         let index = clients
@@ -78,7 +79,7 @@ impl SocketCluster {
         update_run(|run| run.has_remote_client = true);
 
         let node = self.client_nodes.get(index);
-        node.expect("the story has at most CLIENT_NODES clients").direct_tls
+        node.expect("the story has more than CLIENT_NODES clients").direct_tls
     }
 }
 

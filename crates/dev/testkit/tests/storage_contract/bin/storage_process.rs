@@ -1,7 +1,8 @@
-//! A separate process for the tests in `processes.rs`.
+//! Helper binary for the tests in `processes.rs`.
 //!
-//! `open <url>` opens the storage and exits. `write <url>` writes messages until it is killed. It prints `answered
-//! <id>` when a message is durable, and `acknowledged <id>` before it acknowledges every second one.
+//! - `open <url>` opens the storage and exits.
+//! - `write <url>` writes messages until killed. It prints `answered <id>` once a message is durable. Every other
+//!   message is then acknowledged, right after printing `acknowledged <id>`.
 
 use std::io::Write;
 
@@ -35,7 +36,7 @@ async fn write(storage: &Storage) -> Result<()> {
             .accounts()
             .create(host, "juliet", &Credentials::default())
             .await?
-            .context("the account exists already")?,
+            .context("account already exists")?,
     };
     let writers: Vec<_> = (0..IN_FLIGHT)
         .map(|_| tokio::spawn(write_forever(storage.clone(), account)))
@@ -66,5 +67,5 @@ fn print_line(event: &str, id: storage::LogId) -> Result<()> {
     std::io::stdout()
         .lock()
         .write_all(format!("{event} {id}\n").as_bytes())
-        .context("standard output is closed")
+        .context("failed to write to stdout")
 }

@@ -1,4 +1,4 @@
-//! A cluster with scripted answers.
+//! A fake cluster with scripted responses.
 
 use std::{
     collections::VecDeque,
@@ -24,9 +24,10 @@ use storage::NodeStatus;
 
 use crate::FakeSessions;
 
-/// A cluster that returns prepared states, one for each query.
+/// Returns scripted responses and records the requests it receives.
 #[derive(Default)]
 pub(crate) struct FakeCluster {
+    /// Local states to report, one per query. The last one repeats.
     pub(super) here: Mutex<VecDeque<LocalClusterState>>,
     pub(super) drained: Mutex<Vec<(u64, AfterDrain)>>,
     pub(crate) asked: AtomicUsize,
@@ -90,7 +91,7 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(Ok(3)))
     }
 
-    /// Server 2 does not answer for addresses that end with 2.
+    /// Node 2 times out for IP addresses that end in 2.
     fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
         self.forgotten.lock().unwrap().push(address);
         let is_silent = address.to_string().ends_with('2');
@@ -108,7 +109,7 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(vec![(1, Ok(2)), (2, Ok(3)), (3, silent())]))
     }
 
-    /// Server 2 has the session `a@one.example/x`.
+    /// Node 2 has the session `a@one.example/x`.
     fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
         let is_there = inspection.jid == "a@one.example/x";
         self.inspected.lock().unwrap().push(inspection);
@@ -116,7 +117,7 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(vec![(1, Ok(None)), (2, Ok(there))]))
     }
 
-    /// Node 1 has all sessions, node 2 has none, node 3 does not answer.
+    /// Node 1 has all sessions, node 2 has none, and node 3 times out.
     fn sessions(
         &self,
         node: Option<u64>,
