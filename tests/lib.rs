@@ -1,6 +1,6 @@
-//! Tests of complete servers, from the clients' point of view.
+//! End-to-end tests that exercise complete servers from the outside.
 //!
-//! One test binary per folder. This library has what several of them use.
+//! Each directory builds one test binary. This library holds their shared helpers.
 
 /// Code shared by the test binaries.
 pub mod support {

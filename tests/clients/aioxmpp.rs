@@ -1,4 +1,4 @@
-//! aioxmpp, a Python library that checks the types of everything it receives.
+//! Interop tests with aioxmpp, a Python library that type-checks everything it receives.
 
 use anyhow::Result;
 use tests::support::tools;

@@ -1,4 +1,4 @@
-//! go-sendxmpp, a program that sends messages from scripts, and prints received ones.
+//! Interop tests with go-sendxmpp, a command-line tool that sends messages and prints incoming ones.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use crate::test_server::{JULIET_PASSWORD, ROMEO_PASSWORD, Security, TestServer};
 /// Timeout for logging in and for one message.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An account with which the program logs in.
+/// An account that go-sendxmpp logs in to.
 struct User<'a> {
     server: &'a TestServer,
     name: &'static str,
     password: &'static str,
-    /// Home directory of the program, and its output.
+    /// Serves as `$HOME` and holds the captured output.
     files: TempDir,
 }
 
-/// A program that prints the messages of its user.
+/// A `go-sendxmpp --listen` process, which prints incoming messages to `output`.
 struct Listener {
     program: Guarded,
     output: PathBuf,
@@ -48,7 +48,7 @@ fn check(security: Security) -> Result<()> {
 fn story(server: &TestServer) -> Result<()> {
     let romeo = User::new(server, "romeo", ROMEO_PASSWORD)?;
     let juliet = User::new(server, "juliet", JULIET_PASSWORD)?;
-    // The first message waits for her login. It shows that she is online when the second one is sent.
+    // The first message is queued offline. Its arrival proves that Juliet is online before the second is sent.
     romeo.say(&juliet, "Shall I speak at this?")?;
     let listener = juliet.listen()?;
     listener.expect("Shall I speak at this?")?;
@@ -70,7 +70,7 @@ impl<'a> User<'a> {
         })
     }
 
-    /// Adds the account and the server to a command. The mechanism is the program's own choice.
+    /// Adds the credentials and server address to `command`. go-sendxmpp picks the SASL mechanism.
     fn log_in<'c>(&self, command: &'c mut Command) -> &'c mut Command {
         let (address, server) = (format!("{}@{DOMAIN}", self.name), self.server);
         let port = server.address().port();
@@ -78,7 +78,7 @@ impl<'a> User<'a> {
             .env("HOME", self.files.path())
             .args(["-u", &address, "-p", self.password])
             .args(["-j", &format!("{DOMAIN}:{port}")])
-            // It has no option for a certificate to trust.
+            // go-sendxmpp has no option to trust a specific certificate.
             .arg("--no-tls-verify")
             .args((server.security == Security::DirectTls).then_some("--tls"))
     }
@@ -98,7 +98,7 @@ impl<'a> User<'a> {
 }
 
 impl Listener {
-    /// Waits until the program has printed this text.
+    /// Waits until the output contains `text`.
     fn expect(&self, text: &str) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         let mut may_print = true;
@@ -107,7 +107,7 @@ impl Listener {
             if output.contains(text) {
                 return Ok(());
             }
-            ensure!(may_print, "go-sendxmpp did not print {text:?}, but:\n{output}");
+            ensure!(may_print, "go-sendxmpp did not print {text:?}; output:\n{output}");
             let left = deadline.saturating_duration_since(Instant::now());
             may_print = self.program.wait_for_output(left) && Instant::now() < deadline;
         }

@@ -1,4 +1,4 @@
-//! Scripts with JavaScript libraries, which Node.js runs.
+//! Runs JavaScript client scripts under Node.js.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use tests::support::tools;
 
 use crate::test_server::{Script, Security, TestServer};
 
-/// Way of a client to the server. All use TLS.
+/// The transport a client connects over. All variants use TLS.
 #[derive(Clone, Copy)]
 pub(crate) enum Way {
     /// TCP with STARTTLS.
@@ -22,8 +22,8 @@ pub(crate) enum Way {
 }
 
 impl Way {
-    /// URL of the service. Its scheme tells clients how to connect. It has the domain, not the address: clients check
-    /// the certificate's name against it.
+    /// Returns the service URL, whose scheme selects the transport. The URL uses the domain rather than the IP address
+    /// because clients verify the certificate against it.
     fn service(self, server: &TestServer) -> Result<String> {
         let tcp = server.address().port();
         Ok(match self {
@@ -35,7 +35,7 @@ impl Way {
     }
 }
 
-/// Runs a script of this directory against a new server with these settings.
+/// Runs `script`, a path relative to this directory, against a fresh server started with `settings`.
 pub(crate) fn run(way: Way, settings: &[(&str, &str)], script: &str, arguments: &[&str]) -> Result<()> {
     let security = match way {
         Way::StartTls => Security::StartTls,
@@ -51,7 +51,7 @@ pub(crate) fn run(way: Way, settings: &[(&str, &str)], script: &str, arguments: 
             ("XMPP_SERVICE", way.service(&server)?.into()),
             ("XMPP_CLIENT_PACKAGES", tools::javascript()?),
             ("NODE_EXTRA_CA_CERTS", server.certificate()?),
-            // The server listens on 127.0.0.1 only, and clients use the first address of `localhost`.
+            // The server listens only on 127.0.0.1, and clients use the first IP address that `localhost` resolves to.
             ("NODE_OPTIONS", "--dns-result-order=ipv4first".into()),
         ],
     })

@@ -1,9 +1,9 @@
-//! Third-party clients, unmodified, against a real server: the same story with each, by STARTTLS and by direct TLS, and
-//! a shorter one with libraries for web pages, by WebSocket and BOSH.
+//! Interop tests that run unmodified third-party clients against a real server. Each client runs the same story over
+//! STARTTLS and direct TLS; browser libraries run a shorter one over WebSocket and BOSH.
 //!
-//! Each client has its own script (`slixmpp/steps.py`, `xmppjs/steps.mjs`, `tokio_xmpp/main.rs`; profanity runs in a
-//! terminal). A script names the step that fails. `README.md` in this directory lists what each client needs from a
-//! server.
+//! Each client is driven by its own script (`slixmpp/steps.py`, `xmppjs/steps.mjs`, `tokio_xmpp/main.rs`; profanity
+//! runs in a terminal), which reports the step that failed. `README.md` in this directory lists what each client
+//! requires of a server.
 
 mod aioxmpp;
 mod go_sendxmpp;

@@ -1,4 +1,4 @@
-//! The two libraries for Openfire's REST API work unchanged.
+//! Checks that the Python and Java client libraries for Openfire's REST API work unmodified.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use tests::support::{
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PASSWORD: &str = "the password of an owner";
 
-/// Starts a server with an owner, and returns it with the port of its console.
+/// Starts a server with an owner account. Returns the server and its admin console port.
 fn start() -> Result<(Server, String)> {
     let server = Home::new()?.with("HEARTH_ADMIN__LISTEN", "127.0.0.1:0").start()?;
     server.home().add_account("admin", PASSWORD)?;
     server
         .home()
         .hearth(&["admin", "grant", "admin@localhost", "--role", "owner"], "")?;
-    let port = server.addresses().admin.context("there is no console")?.port();
+    let port = server.addresses().admin.context("admin console is not listening")?.port();
     Ok((server, port.to_string()))
 }
 

@@ -1,4 +1,4 @@
-//! profanity, a client for the terminal. The test types commands and reads the screen.
+//! Interop tests with profanity, a terminal client, driven by typing commands and reading the screen.
 
 mod room;
 mod two_servers;
@@ -31,10 +31,10 @@ fn story(server: &TestServer) -> Result<()> {
     let mut romeo = Profanity::start(server, "romeo")?;
     let mut juliet = Profanity::start(server, "juliet")?;
 
-    step("a wrong password is refused", || {
+    step("reject a wrong password", || {
         romeo.expect_login_refused("not that one")
     })?;
-    step("log in by SCRAM", || {
+    step("log in with SCRAM", || {
         juliet.log_in(JULIET_PASSWORD)?;
         romeo.log_in(ROMEO_PASSWORD)
     })?;
@@ -45,7 +45,7 @@ fn story(server: &TestServer) -> Result<()> {
         juliet.expect("Received authorization request from romeo@localhost")
     })?;
     step("accept a contact", || accept_contact(&mut juliet, &mut romeo))?;
-    step("presence comes and goes", || {
+    step("exchange presence updates", || {
         let away = juliet.count("is away")?;
         romeo.type_line(r#"/status set away "at the balcony""#)?;
         juliet.expect_more("is away", away)?;
@@ -61,10 +61,10 @@ fn story(server: &TestServer) -> Result<()> {
         juliet.type_line("Ay me!")?;
         romeo.expect(": Ay me!")
     })?;
-    step("an offline message arrives with its stamp", || {
+    step("receive an offline message with a delay stamp", || {
         offline(&mut romeo, &mut juliet)
     })?;
-    step("talk in a chat room", || room::check(&mut juliet, &mut romeo))?;
+    step("chat in a room", || room::check(&mut juliet, &mut romeo))?;
     step("change the password", || change_password(&mut juliet))?;
     step("log out", || {
         juliet.leave()?;
@@ -110,11 +110,11 @@ fn come_back(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
 }
 
 fn offline(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
-    // When he disconnects, profanity closes all of his windows but the first.
+    // On disconnect, profanity closes every window except the first.
     leave(romeo, juliet)?;
     juliet.type_line("/msg romeo@localhost Good night, good night!")?;
     juliet.expect("me: Good night, good night!")?;
-    // The server has handled her message when it answers her next stanza.
+    // The reply to this ping proves that the server has processed the preceding message.
     juliet.type_line("/ping localhost")?;
     juliet.expect_reply(&["urn:xmpp:ping", r#"to="localhost""#])?;
     romeo.log_in(ROMEO_PASSWORD)?;
@@ -142,10 +142,10 @@ fn change_password(juliet: &mut Profanity) -> Result<()> {
     juliet.log_in(&new_password)
 }
 
-/// One user's profanity, in its own terminal and with its own files.
+/// A profanity instance with its own terminal and data directory.
 struct Profanity {
     terminal: Terminal,
-    /// The command to connect.
+    /// The `/connect` command line for this user.
     connect: String,
     security: Security,
     files: TempDir,
@@ -184,7 +184,7 @@ impl Profanity {
         Ok(profanity)
     }
 
-    /// Logs in. Asserts the expected kind of TLS, and SCRAM.
+    /// Logs in and asserts that the client used SCRAM and the expected TLS mode.
     fn log_in(&mut self, password: &str) -> Result<()> {
         let before = self.count("logged in successfully")?;
         self.type_line(&self.connect.clone())?;
@@ -195,13 +195,13 @@ impl Profanity {
         let started_tls = log.contains("SENT: <starttls");
         ensure!(
             started_tls == (self.security == Security::StartTls),
-            "connected with the wrong kind of TLS"
+            "connected with the wrong TLS mode"
         );
         let auth = log
             .lines()
             .rfind(|line| line.contains("SENT: <auth"))
             .context("no authentication was logged")?;
-        ensure!(auth.contains("SCRAM-"), "not authenticated by SCRAM: {auth}");
+        ensure!(auth.contains("SCRAM-"), "expected SCRAM authentication: {auth}");
         Ok(())
     }
 
@@ -225,7 +225,7 @@ impl Profanity {
         self.type_line(answer)
     }
 
-    /// Waits until profanity's log has a received stanza that contains all of these texts.
+    /// Waits until profanity logs an incoming stanza that contains all of `texts`.
     fn expect_received(&mut self, texts: &[&str]) -> Result<()> {
         let log = self.log_file();
         self.terminal.wait_until(&format!("a stanza with {texts:?}"), |_| {
@@ -234,9 +234,11 @@ impl Profanity {
         })
     }
 
-    /// Waits for the reply to a sent stanza that contains all of these texts. A room's copy of a message is a reply, too.
+    /// Waits for the reply to an outgoing stanza that contains all of `texts`. A message reflected by a room counts as
+    /// a reply.
     ///
-    /// The screen is no proof: profanity shows a message or "Room unlocked." before it has sent anything.
+    /// Checking the screen is not enough, because profanity displays a message or "Room unlocked." before sending
+    /// anything.
     fn expect_reply(&mut self, texts: &[&str]) -> Result<()> {
         let log = self.log_file();
         self.terminal.wait_until(&format!("the reply to {texts:?}"), |_| {
@@ -273,7 +275,7 @@ impl Profanity {
             .with_context(|| self.end_of_log())
     }
 
-    /// The last lines of the log, for an error. The screen shows only one window, and no stanzas.
+    /// Returns the last log lines as error context, since the screen shows only one window and no stanzas.
     fn end_of_log(&self) -> String {
         const LINES: usize = 30;
         let log = self.log();
@@ -283,7 +285,7 @@ impl Profanity {
     }
 }
 
-/// The last line of profanity's log that has this direction (`SENT: ` or `RECV: `) and all of these texts.
+/// Returns the last log line that contains `direction` (`SENT: ` or `RECV: `) and all of `texts`.
 fn find_stanza<'a>(log: &'a str, direction: &str, texts: &[&str]) -> Option<&'a str> {
     log.lines()
         .rfind(|line| line.contains(direction) && texts.iter().all(|text| line.contains(text)))

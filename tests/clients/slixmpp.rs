@@ -1,4 +1,4 @@
-//! slixmpp, a Python library for bots and gateways.
+//! Interop tests with slixmpp, a Python library for bots and gateways.
 
 use anyhow::{Context as _, Result};
 use tests::support::tools;
@@ -30,7 +30,7 @@ fn moderates_a_room() -> Result<()> {
     TestServer::start(Security::StartTls)?.run_script(script("moderation.py")?)
 }
 
-/// Debian 12 has version 1.8, which knows only the old form of moderation.
+/// Debian 12 ships slixmpp 1.8, which supports only the legacy moderation protocol.
 #[test]
 fn moderates_a_room_in_the_version_of_debian() -> Result<()> {
     TestServer::start(Security::StartTls)?.run_script(Script {
@@ -45,7 +45,7 @@ fn a_component_answers_users() -> Result<()> {
     let server = TestServer::start_with(Security::DirectTls, &[secrets])?;
     let address = server
         .components()
-        .context("the server does not listen for components")?;
+        .context("server is not listening for components")?;
     let mut script = script("component.py")?;
     script.environment.extend([
         ("COMPONENT_DOMAIN", "echo.localhost".into()),
@@ -57,7 +57,7 @@ fn a_component_answers_users() -> Result<()> {
 
 #[test]
 fn slidge_fills_a_roster_copies_a_message_and_uploads_a_file() -> Result<()> {
-    // Without the privilege for requests, the file is the gateway's own.
+    // Without the IQ privilege, the upload is attributed to the gateway instead of the user.
     for (privileges, uploader) in [
         ("gateway", "juliet@localhost"),
         ("roster,message,upload", "pigeon.localhost@localhost"),
@@ -68,7 +68,7 @@ fn slidge_fills_a_roster_copies_a_message_and_uploads_a_file() -> Result<()> {
         server.hearth(&["feed", "set", "files", "--types", "file.uploaded"])?;
         let address = server
             .components()
-            .context("the server does not listen for components")?;
+            .context("server is not listening for components")?;
         let mut script = script("gateway.py")?;
         script
             .environment

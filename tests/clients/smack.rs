@@ -1,4 +1,4 @@
-//! Smack, the Java library of Spark and of many Android apps.
+//! Interop tests with Smack, the Java library used by Spark and many Android apps.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::test_server::{Script, Security, TestServer};
 /// Timeout for compiling a story.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Option of the JVM that makes short programs cheaper: it leaves out the optimising compiler.
+/// JVM option that disables the optimizing compiler to speed up short runs.
 const QUICK_START: &str = "-XX:TieredStopAtLevel=1";
 
 #[test]
@@ -27,7 +27,7 @@ fn does_what_spark_does() -> Result<()> {
     run(&server, "Spark")
 }
 
-/// Compiles the story in this class, and runs it.
+/// Compiles and runs the story in the Java class `class`.
 fn run(server: &TestServer, class: &str) -> Result<()> {
     let scratch = tempfile::tempdir()?;
     let class_path = std::env::join_paths([tools::installed("java/lib")?.join("*"), scratch.path().into()])?;

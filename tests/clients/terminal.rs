@@ -1,4 +1,4 @@
-//! A terminal for interactive programs: tmux in control mode, which reports every change of the screen.
+//! Drives interactive programs through tmux in control mode, which reports every screen update.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
@@ -13,7 +13,7 @@ const COLUMNS: &str = "180";
 const ROWS: &str = "100";
 /// Timeout for tmux's replies, and for text that should appear on the screen.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Ends the session when our end of the pipe closes, and so with this process.
+/// Destroys the tmux session when our end of the pipe closes, so that it cannot outlive the test process.
 const CONFIGURATION: &str = "set -g destroy-unattached on\nset -g escape-time 0\n";
 
 /// A program in its own terminal.
@@ -24,7 +24,7 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// Starts a shell command in a new terminal. `directory` is for tmux's own files.
+    /// Runs a shell command in a new terminal. The tmux socket and configuration go into `directory`.
     pub(crate) fn open(directory: &Path, program: &str, environment: &[(&str, &Path)]) -> Result<Self> {
         let configuration = directory.join("tmux.conf");
         std::fs::write(&configuration, CONFIGURATION)?;
@@ -41,7 +41,7 @@ impl Terminal {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("cannot start tmux: run `cargo xtask test --full`, which installs it")?;
+            .context("failed to start tmux; run `cargo xtask test --full` to install it")?;
         let commands = tmux.stdin.take().expect("standard input is piped");
         let output = tmux.stdout.take().expect("standard output is piped");
         let (sender, notices) = channel();
@@ -54,12 +54,12 @@ impl Terminal {
             commands,
             notices,
         };
-        // The reply to `new-session`.
+        // Consume the reply to `new-session`.
         terminal.answer()?;
         Ok(terminal)
     }
 
-    /// Types a line.
+    /// Types `line` and presses Enter.
     pub(crate) fn type_line(&mut self, line: &str) -> Result<()> {
         ensure!(!line.contains('\''), "a line must not contain single quotes: {line:?}");
         self.command(&format!("send-keys -l -- '{line}'"))?;
@@ -67,25 +67,25 @@ impl Terminal {
         Ok(())
     }
 
-    /// Waits until the screen shows this text.
+    /// Waits until `text` appears on the screen.
     pub(crate) fn expect(&mut self, text: &str) -> Result<()> {
         self.expect_more(text, 0)
     }
 
-    /// Number of times that the screen shows this text.
+    /// Counts the occurrences of `text` on the screen.
     pub(crate) fn count(&mut self, text: &str) -> Result<usize> {
         Ok(self.screen()?.matches(text).count())
     }
 
-    /// Waits until the screen shows this text more often than `before`.
+    /// Waits until `text` occurs on the screen more than `before` times.
     pub(crate) fn expect_more(&mut self, text: &str, before: usize) -> Result<()> {
         self.wait_until(&format!("{text:?}, more than {before} times"), |screen| {
             screen.matches(text).count() > before
         })
     }
 
-    /// Waits until the condition is true. Checks it after every change of the screen, and regularly for conditions
-    /// outside the terminal.
+    /// Waits until `condition` holds. It is evaluated after every screen update, and also periodically in case it
+    /// depends on state outside the terminal.
     pub(crate) fn wait_until(&mut self, what: &str, condition: impl Fn(&str) -> bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -95,24 +95,24 @@ impl Terminal {
             }
             ensure!(
                 Instant::now() < deadline,
-                "waited for {what}; the screen shows:\n{screen}"
+                "timed out waiting for {what}; screen contents:\n{screen}"
             );
             self.wait_for_output()?;
         }
     }
 
-    /// Waits until the program has ended by itself, and its terminal with it.
+    /// Waits for the program to exit, which also closes the terminal.
     pub(crate) fn wait_for_end(&self) -> Result<()> {
         loop {
             match self.notices.recv_timeout(TIMEOUT) {
                 Ok(_) => {}
-                Err(RecvTimeoutError::Timeout) => bail!("the program in the terminal did not end"),
+                Err(RecvTimeoutError::Timeout) => bail!("the program in the terminal did not exit"),
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
         }
     }
 
-    /// Content of the screen without empty lines.
+    /// Returns the screen contents without blank lines.
     fn screen(&mut self) -> Result<String> {
         let screen = self.command("capture-pane -p")?;
         let lines: Vec<&str> = screen.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -126,22 +126,22 @@ impl Terminal {
                 Ok(notice) if notice.starts_with("%output") => return Ok(()),
                 Ok(_) => {}
                 Err(RecvTimeoutError::Timeout) => return Ok(()),
-                Err(RecvTimeoutError::Disconnected) => bail!("the program in the terminal ended"),
+                Err(RecvTimeoutError::Disconnected) => bail!("the program in the terminal exited"),
             }
         }
     }
 
     fn command(&mut self, command: &str) -> Result<String> {
-        writeln!(self.commands, "{command}").context("the terminal is gone")?;
+        writeln!(self.commands, "{command}").context("failed to write to tmux")?;
         self.answer().with_context(|| format!("tmux command {command}"))
     }
 
-    /// The reply of tmux, between `%begin` and `%end`.
+    /// Reads the next tmux reply, which is delimited by `%begin` and `%end`.
     fn answer(&mut self) -> Result<String> {
         let mut lines = Vec::new();
         let mut began = false;
         loop {
-            let line = self.notices.recv_timeout(TIMEOUT).context("no answer from tmux")?;
+            let line = self.notices.recv_timeout(TIMEOUT).context("no reply from tmux")?;
             match line.split(' ').next() {
                 Some("%begin") => began = true,
                 Some("%end") => return Ok(lines.join("\n")),

@@ -1,4 +1,4 @@
-//! A server with two accounts, and the script of a client that uses it.
+//! A server fixture with two accounts, and a runner for client scripts.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,15 +12,14 @@ use tests::support::process::{DOMAIN, Home, Server};
 /// Timeout for a whole script. Each of its steps has a shorter one.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(480);
 
-/// The Python that finds the libraries from Debian's packages.
+/// The system interpreter, which can import libraries installed from Debian packages.
 pub(crate) const DEBIAN_PYTHON: &str = "/usr/bin/python3";
 
-/// Juliet's password at the start. The last step changes it.
+/// Juliet's initial password, which the last step changes.
 pub(crate) const JULIET_PASSWORD: &str = "a rose by any other name";
-/// Romeo's password.
 pub(crate) const ROMEO_PASSWORD: &str = "with the light wings of love";
 
-/// How a client encrypts its connection.
+/// The TLS mode a client connects with.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Security {
     /// STARTTLS (RFC 6120 §5), on the default client port.
@@ -41,7 +40,7 @@ impl TestServer {
         Self::start_with(security, &[])
     }
 
-    /// Starts a server with these settings.
+    /// Starts a server with `settings` as additional environment variables.
     pub(crate) fn start_with(security: Security, settings: &[(&str, &str)]) -> Result<Self> {
         let home = settings
             .iter()
@@ -49,19 +48,19 @@ impl TestServer {
         Self::start_first(home, security)
     }
 
-    /// Starts two servers that share this database, as one cluster.
+    /// Starts a two-node cluster on the database at the given URL.
     pub(crate) fn start_cluster(security: Security, database: &str) -> Result<[Self; 2]> {
         let first = Self::start_first(Home::in_cluster(1, database)?, security)?;
         let server = Home::in_cluster(2, database)?.start()?;
         let servers = [first, Self { server, security }];
         for member in &servers {
-            // Returns when this server has joined.
+            // Blocks until the node has joined.
             member.server.home().hearth(&["cluster", "enable"], "")?;
         }
         Ok(servers)
     }
 
-    /// Starts the first server of a database, and creates the accounts.
+    /// Starts the first node on a fresh database and creates the accounts.
     fn start_first(home: Home, security: Security) -> Result<Self> {
         let server = home.start()?;
         server.home().add_account("juliet", JULIET_PASSWORD)?;
@@ -76,32 +75,32 @@ impl TestServer {
         }
     }
 
-    /// Address for components.
+    /// Returns the socket address of the component listener.
     pub(crate) fn components(&self) -> Option<SocketAddr> {
         self.server.addresses().components
     }
 
-    /// Port for WebSocket and BOSH with TLS.
+    /// Returns the port that serves WebSocket and BOSH over TLS.
     pub(crate) fn https_port(&self) -> Result<u16> {
         let address = self.server.addresses().http_tls;
-        Ok(address.context("the server does not listen for HTTPS")?.port())
+        Ok(address.context("server is not listening for HTTPS")?.port())
     }
 
     pub(crate) fn certificate(&self) -> Result<PathBuf> {
         self.server.certificate()
     }
 
-    /// Runs a command of the server's administrator.
+    /// Runs a `hearth` CLI command against the server.
     pub(crate) fn hearth(&self, arguments: &[&str]) -> Result<()> {
         self.output(arguments).map(|_| ())
     }
 
-    /// Like [`Self::hearth`], with the output of the command.
+    /// Like [`Self::hearth`], but returns the command's output.
     pub(crate) fn output(&self, arguments: &[&str]) -> Result<String> {
         self.server.home().hearth(arguments, "")
     }
 
-    /// Adds the end of the server's log to an error.
+    /// Attaches the tail of the server log to `error`.
     pub(crate) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
         error.context(format!(
             "a client script failed; end of the server's log:\n{}",

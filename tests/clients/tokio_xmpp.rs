@@ -1,4 +1,4 @@
-//! tokio-xmpp, the Rust library of xmpp-rs.
+//! Interop tests with tokio-xmpp, the Rust client library from xmpp-rs.
 
 use anyhow::Result;
 use tests::support::tools;
@@ -20,7 +20,7 @@ fn check(security: Security) -> Result<()> {
     let script = Script {
         program: tools::example("tokio_xmpp_client")?,
         arguments: vec![],
-        // The library trusts the system's certificates, which OpenSSL's variable replaces.
+        // The library uses the system trust store, which `SSL_CERT_FILE` overrides.
         environment: vec![("SSL_CERT_FILE", test_server.certificate()?)],
     };
     test_server.run_script(script)

@@ -1,4 +1,4 @@
-//! stanza.js and Strophe.js, the libraries of most web clients.
+//! Interop tests with stanza.js and Strophe.js, on which most web clients are built.
 
 use anyhow::Result;
 
@@ -24,7 +24,7 @@ fn strophe_by_bosh() -> Result<()> {
     check("strophe", Way::Bosh)
 }
 
-/// Runs the steps with a library, whose module is in `web/`.
+/// Runs the story with `library`, the name of an adapter module in `web/`.
 fn check(library: &str, way: Way) -> Result<()> {
     javascript::run(way, &[], "web/steps.mjs", &[library])
 }

@@ -1,11 +1,11 @@
-//! @xmpp/client, the JavaScript library of xmpp.js, for web clients and bots.
+//! Interop tests with @xmpp/client (xmpp.js), a JavaScript library for web clients and bots.
 
 use anyhow::Result;
 
 use crate::javascript::{self, Way};
 
-/// COMPAT(@xmpp/client, 0.14): it computes each SCRAM iteration in a thread pool, which is slow on a busy machine. So
-/// the server has a long login timeout.
+/// COMPAT(@xmpp/client, 0.14): every SCRAM iteration is dispatched to a thread pool, which is slow on a busy machine,
+/// so the login timeout is raised.
 const SETTINGS: &[(&str, &str)] = &[("HEARTH_PROPERTIES__C2S__NEGOTIATION_SECS", "300")];
 
 #[test]

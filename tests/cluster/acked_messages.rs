@@ -1,4 +1,4 @@
-//! Acknowledged messages (XEP-0198): once the server has acknowledged a message, it must not be lost.
+//! Helpers for checking that a message is never lost once the server has acknowledged it (XEP-0198).
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -11,10 +11,10 @@ use crate::{
     person::{Mark, Person, body, chat, groupchat, unique},
 };
 
-/// Prefix of the bodies of tracked messages.
+/// Body prefix that identifies tracked messages.
 const PREFIX: &str = "letter";
 
-/// A client that counts acknowledgements of its messages, and acknowledges those that it receives.
+/// A client with stream management that tracks which of its messages were acked, and acks those it receives.
 pub(crate) struct AckClient {
     pub(crate) person: Person,
     /// All messages sent, in order.
@@ -34,7 +34,7 @@ impl AckClient {
         Self::over(Person::go_online(address, who, resource).await?).await
     }
 
-    /// Enables stream management. Stanzas that the client has sent before are not counted.
+    /// Enables stream management on an existing session. Stanzas sent earlier are not counted.
     pub(crate) async fn over(mut person: Person) -> Result<Self> {
         person
             .send(format!("<enable xmlns='{}'/>", ns::STREAM_MANAGEMENT))
@@ -47,7 +47,7 @@ impl AckClient {
         })
     }
 
-    /// Sends a tracked message and requests an acknowledgement.
+    /// Sends a tracked chat message and requests an ack.
     pub(crate) async fn send_tracked(&mut self, to: &Jid) {
         self.send_as(to, chat).await;
     }
@@ -57,15 +57,15 @@ impl AckClient {
         self.send_as(room, groupchat).await;
     }
 
-    /// Sends a tracked message to a chat room, and waits until the room repeats it. Returns its text.
+    /// Sends a tracked message to a room and waits for its reflection. Returns the body.
     pub(crate) async fn say(&mut self, room: &Jid) -> Result<String> {
         let text = self.send_as(room, groupchat).await;
         let is_own = |it: &Element| body(it).as_ref() == Some(&text);
-        self.person.expect("the own message", TIMEOUT, is_own).await?;
+        self.person.expect("the reflected message", TIMEOUT, is_own).await?;
         Ok(text)
     }
 
-    /// Sends a tracked message, and returns its text.
+    /// Sends a tracked message built by `write` and returns its body.
     async fn send_as(&mut self, to: &Jid, write: fn(&Jid, &str) -> String) -> String {
         let text = format!("{PREFIX} {}", unique());
         let request = format!("<r xmlns='{}'/>", ns::STREAM_MANAGEMENT);
@@ -78,13 +78,13 @@ impl AckClient {
         text
     }
 
-    /// Texts of the messages that the server has acknowledged.
+    /// Returns the bodies of all acknowledged messages.
     pub(crate) fn acknowledged_texts(&mut self) -> impl Iterator<Item = &str> {
         let acknowledged = self.acknowledged();
         self.sent.iter().take(acknowledged).map(|message| message.text.as_str())
     }
 
-    /// Number of acknowledged messages.
+    /// Returns the number of acknowledged messages.
     pub(crate) fn acknowledged(&mut self) -> usize {
         let last = self.person.since(Mark::START).filter_map(acknowledges).last();
         last.unwrap_or(0)
@@ -95,45 +95,47 @@ impl AckClient {
         let all = self.sent.len();
         if self.acknowledged() < all {
             let is_last = |it: &Element| acknowledges(it) == Some(all);
-            self.person.expect("the acknowledgement", within, is_last).await?;
+            self.person.expect("the ack", within, is_last).await?;
         }
         Ok(())
     }
 }
 
+/// Returns the `h` counter if `element` is an ack.
 fn acknowledges(element: &Element) -> Option<usize> {
     let is_acknowledgement = element.is("a", ns::STREAM_MANAGEMENT);
     is_acknowledgement.then(|| element.get("h")?.parse().ok()).flatten()
 }
 
-/// Messages that the server acknowledged to their senders, and messages that were received.
+/// Records acknowledged and received messages so that the two can be reconciled.
 #[derive(Default)]
 pub(crate) struct Deliveries {
     acknowledged: BTreeSet<TrackedMessage>,
+    /// Pairs of recipient bare JID and message body.
     add_received: Vec<(String, String)>,
 }
 
 impl Deliveries {
-    /// Adds the messages that the server has acknowledged to a client. The client's stream may have ended.
+    /// Records the messages that the server acknowledged to `writer`, whose stream may already be closed.
     pub(crate) fn add_acknowledged(&mut self, writer: &mut AckClient) {
         let acknowledged = writer.acknowledged();
         self.acknowledged.extend(writer.sent.iter().take(acknowledged).cloned());
     }
 
-    /// Adds all messages that a client has received.
+    /// Records all messages that a client has received.
     pub(crate) fn add_received(&mut self, person: &mut Person) {
         let reader = person.jid.to_bare().to_string();
         let texts = person.since(Mark::START).filter_map(body);
         self.add_received.extend(texts.map(|text| (reader.clone(), text)));
     }
 
-    /// Logs in once more as each recipient, to receive stored messages. Fails if an acknowledged message is missing.
-    /// Returns the number of acknowledged messages and of duplicates.
+    /// Logs each recipient in on node `at` to drain its offline queue, and fails if an acknowledged message is still
+    /// missing. Returns the number of acknowledged messages and the number of duplicates.
     pub(crate) async fn verify(&mut self, fleet: &Fleet, at: usize) -> Result<(usize, usize)> {
         let recipients: BTreeSet<_> = self.acknowledged.iter().map(|message| message.to.clone()).collect();
         for recipient in recipients {
             let jid: Jid = recipient.parse()?;
-            let name = jid.local().context("an account has a local part")?;
+            let name = jid.local().context("recipient JID has no localpart")?;
             let mut reader = AckClient::go_online(fleet.address(at)?, name, "late").await?.person;
             for message in self.missing(&recipient) {
                 let matches = |it: &Element| body(it).as_ref() == Some(&message.text);

@@ -1,4 +1,4 @@
-//! `console.allowed` with real networks: requests to the console and the API from different machines.
+//! Tests the `console.allowed` allowlist with admin console and API requests from different network namespaces.
 
 use std::process::Command;
 
@@ -10,10 +10,10 @@ use crate::net::{
     Peer::{Clients, Server},
 };
 
-/// HTTP status of a URL, requested from this machine or through a wrapper command.
+/// Fetches `url` with curl, run under `wrapper` if one is given, and returns the HTTP status.
 fn status(wrapper: &[String], url: &str) -> Result<String> {
     let mut words = wrapper.iter().map(String::as_str).chain(["curl"]);
-    let mut curl = Command::new(words.next().context("the command has a program")?);
+    let mut curl = Command::new(words.next().context("empty command")?);
     curl.args(words);
     curl.args(["-sk", "--max-time", "20", "-o", "/dev/null", "-w", "%{http_code}", url]);
     Ok(child::run(&mut curl, "")?.trim().to_owned())
@@ -28,9 +28,9 @@ fn the_console_answers_only_allowed_networks() -> Result<()> {
         .with_wrapper(net.enter_command(1))
         .with("HEARTH_ADMIN__TLS_LISTEN", &format!("{listen_address}:0"))
         .start()?;
-    let console = server.addresses().admin_tls.context("the console listens with TLS")?;
+    let console = server.addresses().admin_tls.context("admin console has no TLS listener")?;
     ensure!(console.ip().to_string() == listen_address.to_string(), "{console}");
-    // Without a token or login, an allowed client gets another status than a refused one.
+    // Even without credentials, the status code distinguishes allowed clients from denied ones.
     let check = |allowed: &str, from_here: bool, from_neighbour: bool| -> Result<()> {
         server
             .home()
@@ -38,7 +38,7 @@ fn the_console_answers_only_allowed_networks() -> Result<()> {
         for (path, allowed_status) in [("/setup", "200"), ("/api/v1/server", "401")] {
             let url = format!("https://{console}{path}");
             let expected = |is_open: bool| if is_open { allowed_status } else { "403" };
-            // A changed property applies after a moment.
+            // Poll, because the property change takes effect asynchronously.
             let began = std::time::Instant::now();
             let mut seen = (String::new(), String::new());
             while (seen.0.as_str(), seen.1.as_str()) != (expected(from_here), expected(from_neighbour)) {

@@ -1,4 +1,4 @@
-//! Web clients behind a load balancer: any server takes any request of a BOSH session (XEP-0124).
+//! BOSH (XEP-0124) behind a load balancer: any node must accept any request of a session.
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -9,7 +9,7 @@ use tests::support::process::DOMAIN;
 
 use crate::{fleet::Fleet, person::Person};
 
-/// Number of messages in each direction. Each goes by way of another server.
+/// Number of messages in each direction. Consecutive requests go to different nodes.
 const COUNT: u32 = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,7 +18,7 @@ async fn any_server_takes_the_requests_of_a_web_client() -> Result<()> {
     let addresses = (1..=3)
         .map(|number| {
             let address = fleet.server(number)?.addresses().http;
-            address.context("the server does not listen for HTTP")
+            address.context("node is not listening for HTTP")
         })
         .collect::<Result<Vec<_>>>()?;
 
@@ -33,16 +33,16 @@ async fn any_server_takes_the_requests_of_a_web_client() -> Result<()> {
         juliet.send_message_to(&mut romeo).await?;
         romeo.send_message_to(&mut juliet).await?;
     }
-    println!("{COUNT} messages and their answers took {:.1?}", began.elapsed());
+    println!("{COUNT} round trips took {:.1?}", began.elapsed());
 
-    // A session of the second server. The others wait there for its responses.
+    // Open a session on node 2. The other nodes forward their requests there and wait for the responses.
     let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' wait='60'/>", ns::BOSH);
     let opened = ask(addresses[1], first).await?;
-    let sid = opened.get("sid").context("a session has an id")?;
+    let sid = opened.get("sid").context("response has no session ID")?;
     let next = |rid: u32| format!("<body xmlns='{}' rid='{rid}' sid='{sid}'/>", ns::BOSH);
     let waiting = tokio::spawn(ask(addresses[0], next(2)));
     let still_waiting = tokio::spawn(ask(addresses[2], next(3)));
-    // The session holds one request, so the first of the two gets its response.
+    // The session holds at most one request, so the second request releases the first.
     let response = waiting.await??;
     ensure!(response.get("type").is_none(), "{}", response.to_xml());
     fleet.kill(2);
@@ -52,7 +52,7 @@ async fn any_server_takes_the_requests_of_a_web_client() -> Result<()> {
         let condition = response.get("condition");
         ensure!(condition == Some("item-not-found"), "{}", response.to_xml());
     }
-    println!("the session was given up {:.1?} after the kill", killed.elapsed());
+    println!("session was terminated {:.1?} after the kill", killed.elapsed());
     fleet.finish()
 }
 
@@ -64,19 +64,19 @@ async fn a_session_outlives_the_drain_of_a_server_that_passes_its_request_on() -
             .server(number)?
             .addresses()
             .http
-            .context("it does not listen for HTTP")
+            .context("node is not listening for HTTP")
     };
     let (own, other) = (address(1)?, address(2)?);
     let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' wait='60'/>", ns::BOSH);
     let opened = ask(own, first).await?;
-    let sid = opened.get("sid").context("a session has an id")?;
+    let sid = opened.get("sid").context("response has no session ID")?;
     let next = |rid: u32, rest: &str| format!("<body xmlns='{}' rid='{rid}' sid='{sid}' {rest}/>", ns::BOSH);
     let request = next(3, "");
     let waiting = tokio::spawn(async move { web_client::bosh_request(other, &request).await });
-    // The session holds one request. So it has the later one when it answers this one.
+    // The session holds one request, so a response to this one proves that the forwarded request has arrived.
     ask(own, next(2, "")).await?;
     fleet.drain(1, 2)?;
-    // The connection may also end without a response.
+    // Closing the connection without a response is also acceptable.
     if let Ok(response) = waiting.await? {
         ensure!(response.body.contains("type='error'"), "{response:?}");
     }
@@ -89,8 +89,7 @@ async fn a_session_outlives_the_drain_of_a_server_that_passes_its_request_on() -
     fleet.finish()
 }
 
-/// Sends a request until it has an answer. A server that cannot reach the session's server says that it must be
-/// repeated.
+/// Sends a BOSH request and retries on 503, which a node returns while the session's owner is unreachable.
 async fn ask(address: SocketAddr, body: String) -> Result<Element> {
     loop {
         let response = web_client::bosh_request(address, &body).await?;

@@ -1,4 +1,4 @@
-//! Timestamps after a node's clock was far ahead.
+//! Checks that timestamps recover after a node's clock has been far ahead.
 
 use anyhow::{Context as _, Result, ensure};
 use protocol::{Element, Jid};

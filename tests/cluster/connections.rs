@@ -1,4 +1,4 @@
-//! Connections to a PostgreSQL with the limits of a new installation: their number, and the statements of a login.
+//! Connection usage and statements per login, measured against PostgreSQL with its default limits.
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,12 +13,12 @@ use crate::{
     tokens,
 };
 
-/// Logins at the same time.
 const AT_ONCE: usize = 24;
-/// Time after which the last batches are written.
+/// Time to wait for batched writes to be flushed.
 const BATCH_TIME: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// A server, and its URL for a user who is no superuser, as the manual says. `limit` is for that user's connections.
+/// Starts PostgreSQL and returns it with the URL for an unprivileged role, as the manual recommends. `limit` is that
+/// role's connection limit.
 fn start_postgres(limit: i32) -> Result<(Server, String)> {
     block_in_place(|| {
         let server = Server::start_on_port(ports::free()?)?;
@@ -33,7 +33,8 @@ fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("user{number}")).collect()
 }
 
-/// Logs each user in, with roster and presence, and out again. `shift` chooses other servers.
+/// Logs each user in (including roster fetch and initial presence) and out again. `shift` rotates the assignment of
+/// users to nodes.
 async fn log_in_and_out(fleet: &Fleet, names: &[&str], shift: usize) -> Result<()> {
     let one = async |(index, name): (usize, &&str)| {
         fleet
@@ -89,7 +90,7 @@ async fn a_server_that_gets_no_connection_says_what_the_database_has_said() -> R
     let (_database, url) = start_postgres(0)?;
     let mut fleet = Fleet::prepare_on(&url, 1)?;
     fleet.set(1, "HEARTH_DATABASE__WAIT_SECS", "0")?;
-    let error = format!("{:#}", fleet.start_all().expect_err("the user may have no connection"));
+    let error = format!("{:#}", fleet.start_all().expect_err("the role's connection limit is zero"));
     ensure!(error.contains("too many connections for role"), "{error}");
     fleet.finish()
 }
@@ -155,8 +156,8 @@ async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
     fleet.finish()
 }
 
-/// PostgreSQL counts, so nothing is missed. What servers ask without any user is left out, because its amount depends on
-/// the speed of the machine.
+/// Asserts that `logins` averages one to four statements per login, counted from PostgreSQL's own log so that none are
+/// missed. Background queries are excluded because their number depends on machine speed.
 async fn expect_four_statements(
     database: &Server,
     count: usize,
@@ -173,7 +174,8 @@ async fn expect_four_statements(
         .filter(|line| line.contains("LOG:  execute ") || line.contains("LOG:  statement: "));
     let statements: Vec<_> = statements.filter(|line| !is_idle(line)).collect();
     let each = statements.len() as f64 / count as f64;
-    println!("{each:.2} statements for each login");
+    println!("{each:.2} statements per login");
+
     let mut kinds = std::collections::BTreeMap::new();
     for statement in statements {
         let text: String = statement
@@ -187,7 +189,7 @@ async fn expect_four_statements(
     }
     ensure!(
         (1.0..=4.0).contains(&each),
-        "{each:.2} statements for each login: {kinds:#?}"
+        "{each:.2} statements per login: {kinds:#?}"
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A server on a copy of the database does not join the cluster. It gets neither the key for secrets nor messages.
+//! A node started on a copy of the database must not join the cluster or receive the encryption key or messages.
 
 use anyhow::{Result, ensure};
 use protocol::Element;
@@ -20,7 +20,7 @@ async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
     let mut fleet = Fleet::prepare_on(database.url(), 2)?;
     fleet.start_all()?;
     fleet.add_accounts(&["romeo", "juliet"])?;
-    // An encrypted value, so that every server needs the key.
+    // Store an encrypted value so that every node needs the key.
     fleet.run(1, &["property", "set", "console.hosts", "chat.example"])?;
     fleet.run(1, &["property", "encrypt", "console.hosts"])?;
     fleet.enable(1)?;
@@ -29,8 +29,8 @@ async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
     let copy = databases::fresh(Kind::Postgres).await?;
     block_in_place(|| databases::copy_postgres(database.url(), copy.url()))?;
     let mut thief = Fleet::prepare_on(copy.url(), 1)?;
-    // It serves clients when the lease in its copy has ended. It is alone in a cluster of its own then. With the default
-    // it would first wait for 11 minutes, in case the other servers work without their database.
+    // Once the copied lease expires, the thief forms a single-node cluster and serves clients. By default it would
+    // first wait 11 minutes, in case the other nodes are riding out a database outage.
     thief.set(1, "HEARTH_PROPERTIES__CLUSTER__DATABASE_OUTAGE_GRACE_SECS", "0")?;
     thief.start_all()?;
     thief.wait_members(1, TIMEOUT).await?;
@@ -56,10 +56,10 @@ async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
     juliet.expect("the message", TIMEOUT, is_message).await?;
     let mut accomplice = thief.go_online(1, "romeo").await?;
     accomplice.send_message_to(&mut intruder).await?;
-    ensure!(!intruder.since(Mark::START).any(is_message), "the copy got the message");
+    ensure!(!intruder.since(Mark::START).any(is_message), "the message leaked to the copy");
 
     let key = thief.server(1)?.home().data().join("secret.key");
-    ensure!(!key.exists(), "the copy got the key for secrets");
+    ensure!(!key.exists(), "the encryption key leaked to the copy");
     thief.finish()?;
     fleet.finish()
 }

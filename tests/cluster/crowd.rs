@@ -1,4 +1,4 @@
-//! People who talk in many chat rooms at the same time.
+//! A workload in which several users chat in many rooms concurrently.
 
 use std::{
     collections::BTreeSet,
@@ -22,32 +22,33 @@ use crate::{
     room_views::{archive_of, create, enter, expect_agreement, expect_same, occupant, texts_since},
 };
 
-/// Messages of all people together. The tests are about lost servers, not about load.
+/// Combined message rate of all users. Kept low because these tests cover node failures rather than load.
 const MESSAGES_PER_SEC: u32 = 100;
 
-/// Rooms, and people who are in all of them.
+/// A set of rooms and the users who have joined all of them.
 pub(crate) struct Crowd {
     rooms: Arc<[Jid]>,
-    /// Messages in each room, as everybody has heard them.
+    /// For each room, the message bodies in the order that all occupants received them.
     heard: Vec<Vec<String>>,
     pub(crate) people: Vec<AckClient>,
-    /// Messages that lost servers had acknowledged.
+    /// Bodies of messages acknowledged by nodes that later failed.
     acknowledged: BTreeSet<String>,
-    /// Pause of a person between two messages.
+    /// Interval between two messages from the same user.
     pause: Duration,
 }
 
-/// Somebody who talks until it is over, or until the stream ends.
+/// A task that sends room messages until it is stopped or its stream closes.
 pub(crate) type Talker = JoinHandle<(AckClient, Result<()>)>;
 
 impl Crowd {
-    /// Logs people in, at all servers in turn, and lets them enter new rooms. Each server owns some rooms.
+    /// Logs the users in round-robin across the nodes and joins them to `rooms` new rooms. The creator rotates so that
+    /// every node owns some rooms.
     pub(crate) async fn gather(fleet: &Fleet, rooms: usize, names: &[&str]) -> Result<Self> {
         let mut people = fleet.log_in_all(names).await?;
         let rooms = (0..rooms).map(|number| format!("coven{number}@conference.{DOMAIN}").parse::<Jid>());
         let rooms: Vec<Jid> = rooms.collect::<Result<_, _>>()?;
         for room in &rooms {
-            let (creator, others) = people.split_first_mut().context("there is nobody")?;
+            let (creator, others) = people.split_first_mut().context("no users given")?;
             create(creator, room).await?;
             for person in others {
                 enter(person, room).await?;
@@ -67,7 +68,7 @@ impl Crowd {
         Ok(crowd)
     }
 
-    /// Addresses of these people in all rooms.
+    /// Returns the occupant JIDs of the given users in every room.
     pub(crate) fn occupants(&self, people: &[AckClient]) -> Result<Vec<Jid>> {
         let mut occupants = Vec::new();
         for client in people {
@@ -78,7 +79,7 @@ impl Crowd {
         Ok(occupants)
     }
 
-    /// Lets people talk until it is over, each at first in another room.
+    /// Spawns a task for each user that sends messages until `is_over` is set. Each starts in a different room.
     pub(crate) fn start_talking(&self, people: Vec<AckClient>, is_over: &Arc<AtomicBool>) -> Vec<Talker> {
         let start = |(first, client)| {
             let (rooms, is_over) = (Arc::clone(&self.rooms), Arc::clone(is_over));
@@ -87,7 +88,7 @@ impl Crowd {
         people.into_iter().enumerate().map(start).collect()
     }
 
-    /// Logs people in again, and lets them enter all rooms.
+    /// Logs the users back in and rejoins all rooms.
     pub(crate) async fn bring_back(&self, fleet: &Fleet, server: usize, people: &[Jid]) -> Result<Vec<AckClient>> {
         let mut returned = Vec::new();
         for jid in people {
@@ -100,7 +101,7 @@ impl Crowd {
         Ok(returned)
     }
 
-    /// Waits for the talkers. Those on living servers must have an acknowledgement for everything.
+    /// Waits for the talkers to finish. Those on surviving nodes must have all their messages acknowledged.
     pub(crate) async fn collect(&mut self, lost: Vec<Talker>, living: Vec<Talker>) -> Result<()> {
         for talker in lost {
             let (mut client, _) = talker.await?;
@@ -116,7 +117,7 @@ impl Crowd {
         Ok(())
     }
 
-    /// Checks that all people with a mark have heard the same messages since then, in the same order.
+    /// Asserts that all users who have a mark received the same messages in the same order since that mark.
     pub(crate) async fn expect_one_order(&mut self, marks: &[Mark]) -> Result<()> {
         for client in &mut self.people {
             client.person.mark_all_read();
@@ -137,7 +138,7 @@ impl Crowd {
         Ok(())
     }
 
-    /// Checks that everybody agrees who is in the rooms, and that the archives have what was heard and acknowledged.
+    /// Asserts that all users see the same occupants and that every received or acknowledged message is archived.
     pub(crate) fn expect_all_archived(&mut self, fleet: &Fleet) -> Result<()> {
         let mut missing = std::mem::take(&mut self.acknowledged);
         for client in &mut self.people {
@@ -149,16 +150,16 @@ impl Crowd {
             let archived = archive_of(fleet, room)?;
             expect_same(&archived, heard).with_context(|| format!("archive of {room}"))?;
             let different: BTreeSet<_> = archived.iter().collect();
-            ensure!(different.len() == archived.len(), "{room} has some messages twice");
+            ensure!(different.len() == archived.len(), "duplicate messages in the archive of {room}");
             missing.retain(|text| !different.contains(text));
         }
         ensure!(missing.is_empty(), "acknowledged, but not archived: {missing:?}");
-        println!("{acknowledged} messages were acknowledged, and all of them are archived");
+        println!("all {acknowledged} acknowledged messages are archived");
         Ok(())
     }
 }
 
-/// Says one thing after another, each in the next room.
+/// Sends one message every `pause`, cycling through `rooms` from index `first`.
 async fn talk(
     mut client: AckClient,
     rooms: Arc<[Jid]>,
@@ -179,7 +180,7 @@ async fn talk(
     (client, Ok(()))
 }
 
-/// Waits for this number of new messages.
+/// Waits for `count` new messages.
 pub(crate) async fn hear(person: &mut Person, count: usize) -> Result<()> {
     person.mark_all_read();
     for _ in 0..count {

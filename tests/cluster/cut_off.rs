@@ -1,4 +1,4 @@
-//! One server loses its connection to the database; the others keep theirs.
+//! One node is partitioned from the database while its peers stay connected.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::{
 
 /// Interval between two rounds of messages.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum duration of a login after the fault.
+/// Maximum login latency after the partition heals.
 const LOGIN_MAX: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,9 +26,9 @@ async fn users_of_a_server_without_database_connection_can_still_chat() -> Resul
     names.push(LATE);
     let fleet = Fleet::start_cluster_on_network(3, &names).await?;
     let (mut people, everybody) = fleet.log_in_contacts(&NAMES[..3]).await?;
-    // A server must look up accounts that it does not know in the database. Only known contacts can still chat.
+    // Warm the caches: an uncached account requires a database lookup, so only known contacts can keep chatting.
     all_exchange_messages(&mut people).await?;
-    for (role, number) in [("a junior", fleet.junior()?), ("the senior", fleet.senior()?)] {
+    for (role, number) in [("follower", fleet.junior()?), ("leader", fleet.senior()?)] {
         let marks: Vec<_> = people.iter_mut().map(Person::mark).collect();
         let began = Instant::now();
         fleet.net()?.cut(Server(number), Database)?;
@@ -42,7 +42,7 @@ async fn users_of_a_server_without_database_connection_can_still_chat() -> Resul
             }
             tokio::time::sleep(ROUND_INTERVAL).await;
         }
-        // A load balancer should prefer the others.
+        // The readiness probe must steer load balancers to the other nodes.
         tokio::task::block_in_place(|| until_readiness(fleet.server(number)?, 503, "not ready"))?;
         let healed = Instant::now();
         fleet.net()?.heal(Server(number), Database)?;
@@ -50,11 +50,12 @@ async fn users_of_a_server_without_database_connection_can_still_chat() -> Resul
         late.leave().await?;
         fleet.wait_members(3, TIMEOUT).await?;
         println!(
-            "{role} of 3 is cut from the database for {away:?}: a message took {longest:.1?} at most, a login elsewhere \
-             {longest_login:.1?}; afterwards a login there works after {login:.1?}, all agree after {:.1?}",
+            "3 nodes, {role} partitioned from the database for {away:?}: max message latency {longest:.1?}, max \
+             login latency on peers {longest_login:.1?}; once healed, login took {login:.1?} and membership \
+             converged after {:.1?}",
             healed.elapsed()
         );
-        ensure!(login < LOGIN_MAX, "a login there took {login:.1?}");
+        ensure!(login < LOGIN_MAX, "login on the healed node took {login:.1?}");
         expect_only_lost(&mut people, &marks, &[], &everybody).await?;
     }
     fleet.finish()

@@ -1,4 +1,4 @@
-//! The database is stopped or hangs for a while. Users who are online can still chat.
+//! Online users must be able to keep chatting while the database is down or unresponsive.
 
 use std::time::{Duration, Instant};
 
@@ -18,12 +18,11 @@ use crate::{
 /// Interval between two rounds of messages.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The fault of the database.
 #[derive(Debug, Clone, Copy)]
 enum DatabaseFault {
-    /// Stopped: it refuses connections.
+    /// The database refuses connections.
     Away,
-    /// Frozen: it accepts connections but answers no query.
+    /// The database accepts connections but never responds to queries.
     Hangs,
 }
 
@@ -68,24 +67,25 @@ async fn without_database(fault: DatabaseFault) -> Result<()> {
 
     let stopped = Instant::now();
     fault.begin(&mut database)?;
-    // It has to wait for the database, and must not hold up the others.
+    // This offline message has to wait for the database but must not block other messages.
     people[0].send(chat(&absent, "during the fault")).await;
     let (mut rounds, mut longest) = (0, Duration::ZERO);
-    // A message to an account that this server has not dealt with before.
+    // Send to an account that the sender's node has not seen before.
     let first = people[1]
         .send_message_to(&mut stranger)
         .await
-        .context("a first message without the database")?;
+        .context("first message to a stranger during the outage")?;
     people[2]
         .expect_refusal_by(&stranger)
         .await
-        .context("without the database")?;
+        .context("during the outage")?;
     while stopped.elapsed() < away {
         let round = all_exchange_messages(&mut people).await;
-        longest = longest.max(round.with_context(|| format!("{:.1?} without the database", stopped.elapsed()))?);
+        longest = longest.max(round.with_context(|| format!("{:.1?} into the outage", stopped.elapsed()))?);
         rounds += 1;
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
+
     fault.end(&mut database)?;
     let resumed = Instant::now();
     let (mut tybalt, login) = fleet.go_online_with_retries(2, "tybalt").await?;
@@ -98,11 +98,10 @@ async fn without_database(fault: DatabaseFault) -> Result<()> {
         tybalt.expect(text, TIMEOUT, is_it).await?;
     }
     let outages = block_in_place(|| fleet.server(1)?.home().hearth(&["cluster", "outages"], ""))?;
-    ensure!(!outages.contains("failed"), "no server has failed: {outages}");
+    ensure!(!outages.contains("failed"), "unexpected node failure: {outages}");
     println!(
-        "the database, for {away:?}: {fault:?}; {rounds} rounds of messages, the longest took {longest:.1?}, a \
-         first word to a stranger {first:.1?}; afterwards a login took \
-         {login:.1?}, and the members agreed after {settled:.1?}"
+        "database {fault:?} for {away:?}: {rounds} message rounds, max latency {longest:.1?}, first message to a \
+         stranger {first:.1?}; after recovery, login took {login:.1?} and membership converged after {settled:.1?}"
     );
     fleet.finish()
 }
@@ -126,21 +125,24 @@ async fn a_server_dies_while_the_database_is_away() -> Result<()> {
     let jids = [lost.jid.clone()];
     let missed = wait_until_all_unavailable(&mut people, &jids, killed).await?;
     longest = longest.max(talk_until(&mut people, stopped + away).await?);
+
     DatabaseFault::Away.end(&mut database)?;
     let resumed = Instant::now();
-    let survivor = fleet.active().next().context("two survive")?;
+    let survivor = fleet.active().next().context("no surviving node")?;
     let (late, login) = fleet.go_online_with_retries(survivor, "tybalt").await?;
     fleet.wait_members(2, TIMEOUT).await?;
     let settled = resumed.elapsed();
     let mut everybody: Vec<_> = people.iter().map(|it| it.jid.clone()).collect();
     everybody.extend(jids.clone());
     expect_only_lost(&mut people, &marks, &jids, &everybody).await?;
+
     let again = Instant::now();
     fleet.restart(victim)?;
     fleet.wait_members(3, TIMEOUT).await?;
     println!(
-        "a junior of 3 was killed without the database: its users are unavailable after {missed:.1?}, a message took {longest:.1?} at \
-         most; afterwards a login took {login:.1?}, the members agreed after {settled:.1?}, and with it again after {:.1?}",
+        "3 nodes, follower killed during a database outage: its users went unavailable after {missed:.1?}, max \
+         message latency {longest:.1?}; after recovery, login took {login:.1?}, membership converged after \
+         {settled:.1?} and the node rejoined after {:.1?}",
         again.elapsed()
     );
     late.leave().await?;
@@ -173,7 +175,7 @@ async fn stop_during_outage(fault: DatabaseFault, choose: fn(&Fleet) -> Result<u
 
     fault.end(&mut database)?;
     // A thawed database first works through its connection backlog.
-    let survivor = fleet.active().next().context("two survive")?;
+    let survivor = fleet.active().next().context("no surviving node")?;
     fleet.go_online_with_retries(survivor, "tybalt").await?;
     fleet.restart(stopped)?;
     fleet.wait_members(3, TIMEOUT).await?;
@@ -197,7 +199,7 @@ async fn offline_message_reaches_a_user_who_logs_in_before_it_is_written() -> Re
     romeo.expect_connected().await?;
     let mut juliet = fleet.go_online(2, "juliet").await?;
     romeo.wait_until_available(&juliet.jid).await?;
-    // Lets Juliet's node react to the announcements, and find the log empty.
+    // Give Juliet's node time to react to the announcements and find the log empty.
     tokio::time::sleep(Duration::from_secs(2)).await;
     database.query("DROP TRIGGER fail ON message_log")?;
 
@@ -206,7 +208,7 @@ async fn offline_message_reaches_a_user_who_logs_in_before_it_is_written() -> Re
     fleet.finish()
 }
 
-/// A cluster of three servers, with one of these users on each.
+/// Starts a three-node cluster and logs one of `names` in on each node.
 async fn start_with_three_users(database: &Server, names: &[&str]) -> Result<(Fleet, Vec<Person>)> {
     let mut fleet = Fleet::prepare_on(&database.url(), 3)?;
     fleet.start_all()?;
@@ -220,7 +222,7 @@ async fn start_with_three_users(database: &Server, names: &[&str]) -> Result<(Fl
     Ok((fleet, people))
 }
 
-/// Exchanges messages until `end`. Returns the longest time that one took.
+/// Exchanges messages until `end` and returns the highest latency observed.
 async fn talk_until(people: &mut [Person], end: Instant) -> Result<Duration> {
     let mut longest = Duration::ZERO;
     while Instant::now() < end {

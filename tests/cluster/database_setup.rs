@@ -30,7 +30,7 @@ async fn mysql_login_without_tls_does_not_depend_on_the_password_cache() -> Resu
     // Over a Unix socket the driver cannot fill the cache, so a warm cache must not hide the problem.
     let is_mariadb = database.query("SELECT VERSION()")?.contains("MariaDB");
     let root_url = database.url();
-    let (_, socket) = root_url.split_once('?').context("the URL names a socket")?;
+    let (_, socket) = root_url.split_once('?').context("URL has no socket parameter")?;
     for cache in ["warm", "cold"] {
         match Storage::inspect(&Options::new(format!("{url}&{socket}"))).await {
             Ok(_) => ensure!(is_mariadb, "accepted with a {cache} cache"),

@@ -1,4 +1,4 @@
-//! Servers find each other with every discovery method.
+//! Checks that nodes form a cluster with each peer discovery method.
 
 use std::{
     io::Write as _,
@@ -17,7 +17,7 @@ use crate::{
 
 const SERVERS: usize = 3;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// DNS name with the addresses of all servers.
+/// DNS name that resolves to the IP addresses of all nodes.
 const SERVICE: &str = "hearth.chat.test";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +50,8 @@ async fn servers_find_each_other_by_dns() -> Result<()> {
     expect_cluster(fleet, &[("DISCOVERY", "dns"), ("DISCOVERY__DNS", SERVICE)]).await
 }
 
-/// Starts servers with clustering enabled and these properties. Checks that they form one cluster.
+/// Starts the nodes with clustering enabled and the given `cluster.*` properties, and asserts that they form a single
+/// cluster.
 async fn expect_cluster(mut fleet: Fleet, properties: &[(&str, &str)]) -> Result<()> {
     for number in 1..=SERVERS {
         for (name, value) in [("ENABLED", "true")].iter().chain(properties) {
@@ -62,7 +63,7 @@ async fn expect_cluster(mut fleet: Fleet, properties: &[(&str, &str)]) -> Result
     let started = began.elapsed();
     fleet.wait_members(SERVERS, JOIN_TIMEOUT).await?;
     println!(
-        "{properties:?}: all serve after {started:.1?}, one cluster after {:.1?}",
+        "{properties:?}: all nodes serving after {started:.1?}, cluster formed after {:.1?}",
         began.elapsed()
     );
     let names = ["romeo", "juliet", "nurse"];
@@ -72,7 +73,7 @@ async fn expect_cluster(mut fleet: Fleet, properties: &[(&str, &str)]) -> Result
     fleet.finish()
 }
 
-/// A name server that knows a single name.
+/// Runs a minimal DNS server that resolves only `SERVICE`.
 async fn serve_names(socket: UdpSocket, addresses: Vec<Ipv4Addr>) -> Result<()> {
     let mut buffer = [0; 512];
     loop {
@@ -84,22 +85,22 @@ async fn serve_names(socket: UdpSocket, addresses: Vec<Ipv4Addr>) -> Result<()> 
     }
 }
 
-/// Builds a DNS response (RFC 1035 §4.1): the question, followed by the address records if it asks for our name.
+/// Builds a DNS response (RFC 1035 §4.1) that echoes the question and, if it asks for `SERVICE`, adds A records.
 fn answer(question: &[u8], addresses: &[Ipv4Addr]) -> Result<Vec<u8>> {
     const HEADER_BYTES: usize = 12;
     const ADDRESS_RECORDS: [u8; 2] = [0, 1];
-    ensure!(question.len() > HEADER_BYTES, "too short");
+    ensure!(question.len() > HEADER_BYTES, "truncated header");
     let (mut name, mut rest) = (Vec::new(), &question[HEADER_BYTES..]);
     loop {
-        let (length, behind) = rest.split_first().context("the name ends early")?;
+        let (length, behind) = rest.split_first().context("truncated name")?;
         rest = behind;
         if *length == 0 {
             break;
         }
-        let label = rest.split_off(..usize::from(*length)).context("a label ends early")?;
+        let label = rest.split_off(..usize::from(*length)).context("truncated label")?;
         name.push(std::str::from_utf8(label)?.to_lowercase());
     }
-    let (kind, rest) = rest.split_at_checked(4).context("no type")?;
+    let (kind, rest) = rest.split_at_checked(4).context("missing query type")?;
     let is_known = name.join(".") == SERVICE && kind[..2] == ADDRESS_RECORDS;
     let addresses = if is_known { addresses } else { &[] };
     let asked = &question[HEADER_BYTES..question.len() - rest.len()];

@@ -1,4 +1,4 @@
-//! Events and the messages of programs while servers die.
+//! Webhook delivery and idempotent message sending through the API while nodes crash.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ use crate::{
 
 const ROOM: &str = "garden@conference.localhost";
 const WRITERS: [&str; 3] = ["ann", "bob", "cyd"];
-/// Each server dies once, and then the first one again.
+/// Enough to kill every node once and the first one twice.
 const KILLS: usize = 4;
 
 const VERIFY: &str = "import json, sys, standardwebhooks
@@ -62,7 +62,7 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
     fleet.run(1, &["property", "set", "muc.user_rate_per_second", "1000"])?;
     fleet.run(1, &["room", "create", ROOM, "--owner", "dan@localhost"])?;
 
-    // The texts that each writer has sent, in order, if the server has acknowledged them.
+    // Bodies of each writer's acknowledged messages, in send order.
     let mut acknowledged = BTreeMap::<_, Vec<String>>::new();
     for round in 0..KILLS {
         let (victim, mut writers) = (round % 3 + 1, Vec::new());
@@ -78,7 +78,7 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
                     "cyd" => writer.send_to_room(&ROOM.parse()?).await,
                     _ => writer.send_tracked(&"dan@localhost".parse()?).await,
                 }
-                // So there is something to check on a slow machine, too.
+                // Ensures that some messages are acked before the kill, even on a slow machine.
                 if step == 60 {
                     writer.expect_acknowledged(TIMEOUT).await?;
                 }
@@ -132,12 +132,13 @@ async fn enter(fleet: &Fleet, number: usize, name: &str, round: usize) -> Result
         ))
         .await;
     person
-        .expect("the own presence", TIMEOUT, |it| it.get("from") == Some(&occupant))
+        .expect("self-presence", TIMEOUT, |it| it.get("from") == Some(&occupant))
         .await?;
     AckClient::over(person).await
 }
 
-/// Checks that a receiver which drops repetitions by their IDs has each message once, and those of a writer in order.
+/// Checks that, after deduplication by event ID, each acknowledged message appears exactly once and in its sender's
+/// order.
 fn check(events: &[Value], acknowledged: &BTreeMap<&str, Vec<String>>) -> Result<()> {
     let mut seen = BTreeSet::new();
     let events: Vec<_> = events
@@ -157,19 +158,19 @@ fn check(events: &[Value], acknowledged: &BTreeMap<&str, Vec<String>>) -> Result
         let arrived: Vec<_> = arrived.filter(|text| texts.iter().any(|it| it == text)).collect();
         ensure!(
             texts.len() > 200,
-            "only {} messages of {name} were acknowledged",
+            "only {} messages from {name} were acknowledged",
             texts.len()
         );
         ensure!(
             arrived == *texts,
-            "{} events for {} messages of {name}, or another order",
+            "count or order mismatch: {} events for {} messages from {name}",
             arrived.len(),
             texts.len()
         );
     }
     for kind in ["cluster.left", "cluster.joined"] {
         let count = events.iter().filter(|event| event["type"] == kind).count();
-        ensure!(count >= KILLS, "{count} events {kind}");
+        ensure!(count >= KILLS, "only {count} {kind} events");
     }
     Ok(())
 }
@@ -199,7 +200,7 @@ async fn a_request_that_is_repeated_at_all_servers_sends_one_message() -> Result
             let requests = [1, 2, 3, 1, 2, 3].map(|number| scope.spawn(move || send(fleet, number, key)));
             requests
                 .into_iter()
-                .map(|request| request.join().ok().context("a panic")?)
+                .map(|request| request.join().ok().context("request thread panicked")?)
                 .collect::<Result<Vec<_>>>()
         })?;
         ensure!(

@@ -1,4 +1,4 @@
-//! The database changes its server while people chat and talk in rooms.
+//! Database failover under one-to-one and room traffic. No session, node or acknowledged message may be lost.
 
 use std::{
     sync::{
@@ -29,20 +29,20 @@ use crate::{
 
 pub(crate) const SERVERS: usize = 3;
 const WITCHES: [&str; 4] = ["witch0", "witch1", "witch2", "witch3"];
-/// One of them writes at each server. The last one is offline, so only the database has his messages.
+/// One sender per node, plus a last user who stays offline so that their messages exist only in the database.
 pub(crate) const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
-/// Pause between the messages of a writer.
+/// Interval between two messages from the same writer.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
-/// Messages of rooms that somebody hears between two steps.
+/// Number of room messages to wait for between steps.
 const MESSAGES: usize = 50;
 pub(crate) const LOSS_WARNING: &str = "the database has lost changes";
 
-/// A database that bears faults.
+/// A database deployment that tolerates faults.
 pub(crate) trait Database {
     fn url(&self) -> String;
-    /// Causes fault number `round`, and does what the tools of an operator would do.
+    /// Injects the fault for `round` and fails over as an operator's tooling would.
     fn fail(&mut self, round: usize) -> Result<()>;
-    /// Makes it whole again.
+    /// Restores full redundancy.
     fn repair(&mut self, round: usize) -> Result<()>;
 }
 
@@ -51,7 +51,8 @@ impl Database for PostgresPair {
         self.url()
     }
 
-    /// Every second primary hangs, as a machine without power does: it closes no connection.
+    /// Kills the primary in even rounds. In odd rounds it is frozen, which leaves connections open as a power loss
+    /// would.
     fn fail(&mut self, round: usize) -> Result<()> {
         match round % 2 {
             0 => self.primary().kill()?,
@@ -70,7 +71,8 @@ impl Database for Galera {
         self.url()
     }
 
-    /// Hearth uses the first member, and returns to it. So the second one is in use, or was a moment ago.
+    /// Alternates between the first two members. Hearth prefers the first and fails back to it, so the second is either
+    /// in use or was until recently.
     fn fail(&mut self, round: usize) -> Result<()> {
         self.member(round % 2).kill()
     }
@@ -80,11 +82,11 @@ impl Database for Galera {
     }
 }
 
-/// One address that leads to the primary of a pair, as a virtual IP address does.
+/// A TCP proxy that emulates a virtual IP address by forwarding to the current primary.
 pub(crate) struct MovingAddress {
     pub(crate) pair: PostgresPair,
     pub(crate) port: u16,
-    /// Port that new connections lead to.
+    /// The port that new connections are forwarded to.
     pub(crate) target: Arc<AtomicU16>,
 }
 
@@ -125,7 +127,7 @@ impl Database for MovingAddress {
     }
 }
 
-/// PgBouncer as the one address of a database, which starts again behind it.
+/// A database behind PgBouncer. Faults restart the two in turn.
 struct Pooled {
     pooler: Server,
     database: Server,
@@ -212,7 +214,7 @@ async fn survive(mut database: impl Database) -> Result<()> {
         hear(&mut listener.person, MESSAGES)
             .await
             .with_context(|| format!("after fault {round}"))?;
-        println!("fault {round}: the rooms have gone on after {:.1?}", began.elapsed());
+        println!("fault {round}: room traffic resumed after {:.1?}", began.elapsed());
         block_in_place(|| database.repair(round))?;
     }
     hear(&mut listener.person, MESSAGES).await?;
@@ -236,18 +238,18 @@ async fn survive(mut database: impl Database) -> Result<()> {
         client.person.leave().await?;
     }
     let (acknowledged, duplicates) = deliveries.verify(&fleet, 1).await?;
-    println!("{acknowledged} acknowledged chat messages arrived; {duplicates} arrived twice");
+    println!("{acknowledged} acknowledged chat messages delivered, {duplicates} duplicates");
 
     fleet.wait_members(SERVERS, TIMEOUT).await?;
-    // A node gets a new id when it restarts, is declared dead, or founds or joins another group.
-    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
+    // A node gets a new ID when it restarts, is declared dead, or bootstraps or joins another Raft group.
+    ensure!(node_ids(&fleet)? == nodes, "node IDs changed from {nodes:?}");
     ensure!(
         !(1..=SERVERS).any(|number| has_logged(&fleet, number, LOSS_WARNING)),
-        "nothing was lost"
+        "spurious data loss warning"
     );
     ensure!(
         !(1..=SERVERS).any(|number| has_logged(&fleet, number, "does not report any more")),
-        "no server has failed"
+        "spurious node failure warning"
     );
     fleet.finish()
 }
@@ -266,7 +268,7 @@ pub(crate) fn jid(name: &str) -> Result<Jid> {
     Ok(format!("{name}@{DOMAIN}").parse()?)
 }
 
-/// The ids of the members, which all servers must agree on.
+/// Returns the members' node IDs, after checking that all nodes agree on them.
 pub(crate) fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
     let ids = |at| -> Result<Vec<_>> {
         let view = fleet.view(at)?;

@@ -1,4 +1,4 @@
-//! Faults of servers, networks and the database: how to start and how to end them.
+//! Injects and heals node, network and database faults.
 
 use std::time::{Duration, Instant};
 
@@ -11,46 +11,46 @@ use crate::{
     net::Peer::{Database, Server},
 };
 
-/// The role of the server that has the fault.
+/// The Raft role of the node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Senior,
     Junior,
 }
 
-/// Kinds of fault.
+/// A fault to inject. `Role` selects the target node, and `Duration` is how long the fault lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// `kill -9` for one server.
+    /// Kills the node with SIGKILL.
     Kill(Role),
-    /// `kill -9` for it and another member at once.
+    /// Kills the node and one other member simultaneously.
     TwoKilled(Role),
-    /// `kill -9` for all servers.
+    /// Kills every node.
     AllKilled,
-    /// SIGSTOP for this long.
+    /// Pauses the node with SIGSTOP.
     Silence(Role, Duration),
-    /// Power loss of its machine, which is switched on again later.
+    /// Cuts power to the node's machine and restores it later.
     PowerLoss(Role),
-    /// No connection between it and all others, in both directions.
+    /// Partitions the node from all its peers, in both directions.
     Apart(Role),
-    /// No connection between it and one more member on one side, and the rest on the other.
+    /// Partitions the node and one other member from the rest.
     TwoApart(Role),
-    /// Loss of all packets that it sends to one other member.
+    /// Drops all packets from the node to one peer.
     OneWay(Role),
-    /// No connection between two juniors. The senior is connected to both.
+    /// Partitions two followers from each other while the leader still reaches both.
     Triangle,
-    /// No database for anybody for this long.
+    /// Stops the database.
     WithoutDatabase(Duration),
-    /// No connection from it to the database for this long.
+    /// Partitions the node from the database.
     CutFromDatabase(Role, Duration),
-    /// A link between the senior and a junior that fails and recovers every second, for this long.
+    /// Toggles the link between the leader and a follower every second.
     Flap(Duration),
 }
 
-/// Time that a flapping link is down, and then up.
+/// Time a flapping link spends in each state.
 const FLAP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The members by role.
+/// Node numbers by role, captured before a fault is injected.
 #[derive(Clone, Copy)]
 pub(crate) struct Members {
     pub(crate) senior: usize,
@@ -69,7 +69,7 @@ impl Members {
         })
     }
 
-    /// The server with the fault, and another one.
+    /// Returns the node with `role`, followed by a node with the opposite role.
     pub(crate) fn victim_and_other(self, role: Role) -> (usize, usize) {
         match role {
             Role::Senior => (self.senior, self.junior),
@@ -77,17 +77,17 @@ impl Members {
         }
     }
 
-    /// Two servers with the fault, one of them in this role.
+    /// Returns the node with `role` and the third member.
     fn two(self, role: Role) -> Result<[usize; 2]> {
         Ok([
             self.victim_and_other(role).0,
-            self.another.context("there are more than two")?,
+            self.another.context("this fault needs at least three nodes")?,
         ])
     }
 }
 
 impl Fault {
-    /// Starts the fault. Returns the servers that the others lose.
+    /// Injects the fault and returns the nodes that drop out of the cluster.
     pub(crate) async fn begin(self, fleet: &mut Fleet, members: Members) -> Result<Vec<usize>> {
         let lost = match self {
             Self::Kill(role) => {
@@ -118,7 +118,7 @@ impl Fault {
             Self::Apart(role) => {
                 let (victim, other) = members.victim_and_other(role);
                 fleet.partition(&[victim])?;
-                // In a cluster of two, either may survive.
+                // In a two-node cluster, either side may survive.
                 match fleet.size() {
                     2 => vec![fleet.wait_cut_off(&[victim, other], TIMEOUT).await?],
                     _ => vec![victim],
@@ -153,7 +153,7 @@ impl Fault {
         Ok(lost)
     }
 
-    /// Keeps the fault going until this time.
+    /// Sustains the fault until the given instant.
     pub(crate) async fn run_until(self, fleet: &Fleet, members: Members, until: Instant) -> Result<()> {
         if let Self::Flap(_) = self {
             let (one, other) = (Server(members.senior), Server(members.junior));
@@ -168,7 +168,7 @@ impl Fault {
         Ok(())
     }
 
-    /// Ends the fault. Lost servers are expected to rejoin.
+    /// Heals the fault, after which `victims` are expected to rejoin.
     pub(crate) fn end(self, fleet: &mut Fleet, victims: &[usize], members: Members) -> Result<()> {
         match self {
             Self::Kill(_) => return victims.iter().try_for_each(|victim| fleet.restart(*victim)),

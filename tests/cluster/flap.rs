@@ -1,4 +1,4 @@
-//! A link between two servers fails and recovers repeatedly while users chat.
+//! Message delivery while the link between two nodes flaps.
 
 use std::time::{Duration, Instant};
 
@@ -15,10 +15,10 @@ use crate::{
 };
 
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(20);
-/// Body of the last message, which no other message has.
+/// Sentinel body that marks a sender's final message.
 const LAST_MESSAGE: &str = "that was all";
 
-/// Durations of one failure and of the recovery after it.
+/// Time the link spends down and up in each cycle.
 struct FlapTimes {
     down: Duration,
     up: Duration,
@@ -37,38 +37,38 @@ async fn messages_arrive_once_and_in_order_over_a_flapping_link() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_arrive_in_order_when_a_server_rejoins_with_its_sessions() -> Result<()> {
-    // Long enough for one of the two to be declared dead, but too short for its clients to be disconnected.
+    // Long enough for one node to be declared dead, but not for its clients to be disconnected.
     let turn = FlapTimes {
         down: Duration::from_secs(7),
         up: Duration::from_secs(5),
     };
     let is_whole = chat_over_flapping_link(2, &turn, Duration::from_secs(20)).await?;
-    ensure!(!is_whole, "nobody was declared dead");
+    ensure!(!is_whole, "no node was declared dead");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_arrive_in_order_when_two_of_three_servers_lose_each_other() -> Result<()> {
-    // One of the two is expelled each time, and rejoins.
+    // In each cycle, one of the two disconnected nodes is expelled and then rejoins.
     let turn = FlapTimes {
         down: Duration::from_secs(5),
         up: Duration::from_secs(5),
     };
     let is_whole = chat_over_flapping_link(3, &turn, Duration::from_secs(15)).await?;
-    ensure!(!is_whole, "no server was expelled");
+    ensure!(!is_whole, "no node was expelled");
     Ok(())
 }
 
-/// One user at every server sends messages to all others while the link between the first two servers flaps. Returns
-/// true if all servers stayed members throughout.
+/// Has one user per node message all the others while the link between n1 and n2 flaps. Returns whether every node
+/// remained a member throughout.
 async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Duration) -> Result<bool> {
     let names = &NAMES[..servers];
     let fleet = Fleet::start_cluster_on_network(servers, names).await?;
     let (people, jids) = fleet.log_in_contacts(names).await?;
-    // On a busy machine a server may take longer than usual to rejoin. Its clients should stay connected.
+    // Keep clients connected even if rejoining is slow on a busy machine.
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "60"])?;
     fleet.run(1, &["property", "set", "cluster.disconnect_clients_early", "false"])?;
-    // And there may be more messages for them than an account may store from one sender.
+    // The backlog that builds up meanwhile may exceed the per-sender offline quota.
     fleet.run(1, &["property", "set", "offline.quota_messages", "100000"])?;
     let node_ids = node_ids(&fleet)?;
 
@@ -86,6 +86,7 @@ async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Dur
         tokio::time::sleep(turn.up).await;
         turns += 1;
     }
+
     let (mut people, mut sent) = (Vec::new(), Vec::new());
     for talking in talking {
         let (person, count) = talking.await?;
@@ -97,11 +98,11 @@ async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Dur
     let whole = healed.elapsed();
     let is_whole = self::node_ids(&fleet)? == node_ids;
     println!(
-        "the link was down {turns} times: {}, all are members {whole:.1?} after the last time",
+        "link went down {turns} times: {}; membership converged {whole:.1?} after the last cycle",
         if is_whole {
-            "all servers stayed members"
+            "no node was expelled"
         } else {
-            "not all servers stayed members"
+            "some nodes were expelled"
         }
     );
     for (sender, sent) in sent.into_iter().enumerate() {
@@ -115,13 +116,13 @@ async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Dur
     Ok(is_whole)
 }
 
-/// Node ids of the servers. A server that was declared dead rejoins with a new id.
+/// Returns each node's ID. A node that was declared dead rejoins with a new one.
 fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
     let view = fleet.view(1)?;
     Ok((1..=fleet.size()).map(|number| view.id(&name(number))).collect())
 }
 
-/// Sends numbered messages to the others until `end`. Returns how many.
+/// Sends sequentially numbered messages to `others` until `end`, and returns the count per recipient.
 async fn send_numbers(mut person: Person, others: Vec<Jid>, end: Instant) -> (Person, usize) {
     let mut sent = 0;
     while Instant::now() < end {
@@ -134,7 +135,8 @@ async fn send_numbers(mut person: Person, others: Vec<Jid>, end: Instant) -> (Pe
     (person, sent)
 }
 
-/// Checks that all numbered messages of a sender arrived once and in order. Their last message is already sent.
+/// Asserts that all numbered messages from `sender` arrived exactly once and in order. `LAST_MESSAGE` must already have
+/// been sent.
 async fn expect_all_numbers(receiver: &mut Person, sender: &Jid, sent: usize) -> Result<()> {
     let from = sender.to_string();
     let is_theirs = |it: &Element| it.get("from") == Some(&from);
@@ -144,17 +146,17 @@ async fn expect_all_numbers(receiver: &mut Person, sender: &Jid, sent: usize) ->
     let numbers: Vec<usize> = texts
         .filter_map(|text| text.strip_prefix("number ")?.parse().ok())
         .collect();
-    println!("{} heard {} of {sent} from {sender}", receiver.jid, numbers.len());
+    println!("{} received {} of {sent} messages from {sender}", receiver.jid, numbers.len());
     let runs = runs(&numbers);
     ensure!(
         runs == [(0, sent)],
-        "{} did not receive all {sent} messages of {sender} in order; it received these ranges (from, to): {runs:?}",
+        "{} did not receive all {sent} messages from {sender} in order; received ranges: {runs:?}",
         receiver.jid
     );
     Ok(())
 }
 
-/// Splits numbers into ranges without gaps. The end of a range is exclusive.
+/// Groups consecutive numbers into half-open ranges.
 fn runs(numbers: &[usize]) -> Vec<(usize, usize)> {
     let breaks = numbers.chunk_by(|one, next| *next == one + 1);
     breaks.map(|run| (run[0], run[0] + run.len())).collect()

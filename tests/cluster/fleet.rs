@@ -1,4 +1,4 @@
-//! Several `hearth` processes with one database.
+//! Test harness that runs several `hearth` processes against a shared database.
 
 mod network;
 mod node;
@@ -29,10 +29,10 @@ use crate::{
     person::{self, PASSWORD, Person},
 };
 
-/// Interval for checking the state of the servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Servers n1, n2, …, numbered from 1. They end when this value is dropped, and with the test process.
+/// A set of nodes named n1, n2, …, addressed by 1-based number. The processes are killed when the fleet is dropped or
+/// the test process exits.
 pub(crate) struct Fleet {
     nodes: Vec<Node>,
     is_finished: bool,
@@ -41,7 +41,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// Creates servers on an empty database, without starting them.
+    /// Creates stopped nodes on an empty database.
     pub(crate) async fn prepare(kind: Kind, count: usize) -> Result<Self> {
         let database = databases::fresh(kind).await?;
         let mut fleet = Self::prepare_on(database.url(), count)?;
@@ -49,7 +49,7 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Creates servers on an existing database, without starting them.
+    /// Creates stopped nodes on an existing database.
     pub(crate) fn prepare_on(url: &str, count: usize) -> Result<Self> {
         let node = |number| {
             let home = home(number, url)?
@@ -65,12 +65,12 @@ impl Fleet {
         })
     }
 
-    /// Changes a setting of a stopped server.
+    /// Sets an environment variable for a stopped node.
     pub(crate) fn set(&mut self, number: usize, variable: &str, value: &str) -> Result<()> {
         self.change(number, |home| home.with(variable, value))
     }
 
-    /// Gives a stopped server another program; `None`: the one under test.
+    /// Replaces the binary of a stopped node. `None` selects the binary under test.
     pub(crate) fn set_program(&mut self, number: usize, program: Option<PathBuf>) -> Result<()> {
         self.change(number, |home| home.with_program(program))
     }
@@ -84,7 +84,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Creates accounts.
+    /// Creates accounts with the given localparts and the shared test password.
     pub(crate) fn add_accounts(&self, people: &[&str]) -> Result<()> {
         let accounts: String = people
             .iter()
@@ -94,7 +94,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts standalone servers and creates these accounts.
+    /// Starts standalone nodes and creates the given accounts.
     pub(crate) async fn start(kind: Kind, count: usize, people: &[&str]) -> Result<Self> {
         let mut fleet = Self::prepare(kind, count).await?;
         fleet.start_all()?;
@@ -102,32 +102,32 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Starts servers that form one cluster, and makes these users contacts of each other.
+    /// Starts a cluster and creates the given users as mutual contacts.
     pub(crate) async fn start_cluster(kind: Kind, count: usize, people: &[&str]) -> Result<Self> {
         let fleet = Self::start(kind, count, people).await?;
         fleet.form_cluster(people).await?;
         Ok(fleet)
     }
 
-    /// Makes these users contacts of each other, and joins the servers to one cluster.
+    /// Makes the given users mutual contacts, then enables clustering and waits for every node to join.
     pub(crate) async fn form_cluster(&self, people: &[&str]) -> Result<()> {
         person::make_contacts(self.address(1)?, people).await?;
         let (count, began) = (self.nodes.len(), Instant::now());
         self.enable(1)?;
         self.wait_members(count, crate::TIMEOUT).await?;
-        println!("{count} servers are one cluster after {:.1?}", began.elapsed());
+        println!("{count} nodes formed a cluster in {:.1?}", began.elapsed());
         Ok(())
     }
 
-    /// Ends a successful test. A fleet that is dropped without this prints the servers' logs.
+    /// Marks the test as passed. Dropping an unfinished fleet prints the node logs.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.is_finished = true;
         Ok(())
     }
 
-    // Starting and stopping servers.
+    // Process control.
 
-    /// Starts all stopped servers at the same time.
+    /// Starts all stopped nodes concurrently.
     pub(crate) fn start_all(&mut self) -> Result<()> {
         let down = self
             .nodes
@@ -142,7 +142,7 @@ impl Fleet {
         started.into_iter().collect()
     }
 
-    /// Stops all servers at the same time (SIGTERM), and waits until they have exited.
+    /// Sends SIGTERM to all nodes and waits for them to exit.
     pub(crate) fn stop_all(&mut self) -> Result<()> {
         for number in 1..=self.size() {
             self.server(number)?.signal(Signal::SIGTERM)?;
@@ -150,7 +150,7 @@ impl Fleet {
         (1..=self.size()).try_for_each(|number| self.wait_for_exit(number))
     }
 
-    /// Waits for a server that has been told to stop, whatever its exit status.
+    /// Waits for a stopping node to exit, ignoring its exit status.
     pub(crate) fn wait_for_exit(&mut self, number: usize) -> Result<()> {
         let node = &mut self.nodes[number - 1];
         node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
@@ -160,12 +160,12 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts a stopped server.
+    /// Starts a stopped node.
     pub(crate) fn restart(&mut self, number: usize) -> Result<()> {
         block_in_place(|| self.nodes[number - 1].start())
     }
 
-    /// Kills a server (SIGKILL).
+    /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, number: usize) {
         let node = &mut self.nodes[number - 1];
         node.is_excluded = false;
@@ -175,7 +175,7 @@ impl Fleet {
         };
     }
 
-    /// Stops a server with SIGTERM and waits for it to exit, whatever its exit status.
+    /// Stops a node with SIGTERM and waits for it to exit, ignoring its exit status.
     pub(crate) fn terminate(&mut self, number: usize) -> Result<()> {
         let node = &mut self.nodes[number - 1];
         node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
@@ -185,7 +185,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Drains server `number` with a command at server `at`. Returns when it has ended.
+    /// Drains node `number` by running the command on node `at`, and waits for it to exit cleanly.
     pub(crate) fn drain(&mut self, at: usize, number: usize) -> Result<()> {
         self.run(at, &["cluster", "drain", &name(number)])?;
         let node = &mut self.nodes[number - 1];
@@ -202,26 +202,26 @@ impl Fleet {
         Ok(())
     }
 
-    /// Suspends a server (SIGSTOP). Its connections stay open.
+    /// Pauses a node with SIGSTOP, which leaves its connections open.
     pub(crate) fn pause(&mut self, number: usize) -> Result<()> {
         self.signal(number, Signal::SIGSTOP)?;
         self.exclude(number);
         Ok(())
     }
 
-    /// Continues a suspended server (SIGCONT).
+    /// Resumes a paused node with SIGCONT.
     pub(crate) fn resume(&mut self, number: usize) -> Result<()> {
         self.signal(number, Signal::SIGCONT)?;
         self.include(number);
         Ok(())
     }
 
-    /// Excludes a server from [`Self::active`]: its view of the cluster may differ from the others'.
+    /// Excludes a node from [`Self::active`], so that its view of the cluster may differ from its peers'.
     pub(crate) fn exclude(&mut self, number: usize) {
         self.nodes[number - 1].is_excluded = true;
     }
 
-    /// Includes a server again.
+    /// Undoes `exclude`.
     pub(crate) fn include(&mut self, number: usize) {
         self.nodes[number - 1].is_excluded = false;
     }
@@ -230,49 +230,49 @@ impl Fleet {
         self.server(number)?.signal(signal)
     }
 
-    // Commands of an operator.
+    // CLI commands.
 
-    /// Runs a `hearth` command on a server's data directory. Returns its output.
+    /// Runs a `hearth` command against a node's data directory and returns its output.
     pub(crate) fn run(&self, number: usize, arguments: &[&str]) -> Result<String> {
         self.run_with_input(number, arguments, "")
     }
 
-    /// Like [`Self::run`], with this standard input.
+    /// Like [`Self::run`], but writes `input` to standard input.
     pub(crate) fn run_with_input(&self, number: usize, arguments: &[&str], input: &str) -> Result<String> {
         let home = self.nodes[number - 1].home()?;
         block_in_place(|| home.hearth(arguments, input))
     }
 
-    /// Enables clustering at this server. Returns when it has joined.
+    /// Enables clustering through a node and waits until that node has joined.
     pub(crate) fn enable(&self, number: usize) -> Result<()> {
         self.run(number, &["cluster", "enable"])?;
         Ok(())
     }
 
-    /// Disables clustering at this server. Returns when it is standalone.
+    /// Disables clustering through a node and waits until that node is standalone.
     pub(crate) fn disable(&self, number: usize) -> Result<()> {
         self.run(number, &["cluster", "disable"])?;
         Ok(())
     }
 
-    /// Changes the property `cluster.enabled` at this server without waiting for the effect.
+    /// Sets the `cluster.enabled` property through a node without waiting for it to take effect.
     pub(crate) fn set_enabled(&self, number: usize, is_on: bool) -> Result<()> {
         self.run(number, &["property", "set", "cluster.enabled", &is_on.to_string()])?;
         Ok(())
     }
 
-    /// The cluster as this server sees it.
+    /// Returns a node's view of the cluster.
     pub(crate) fn view(&self, number: usize) -> Result<View> {
         let home = self.nodes[number - 1].home()?;
         block_in_place(|| view(home))
     }
 
-    /// The state that this server reports: `member`, `fenced`, …
+    /// Returns the state that a node reports, such as `member` or `fenced`.
     pub(crate) fn state(&self, number: usize) -> Result<String> {
         nodes::state(&self.run(number, &["cluster", "status", "--json"])?)
     }
 
-    /// Waits until one of these servers reports that it is no longer a member. Returns its number.
+    /// Waits until one of the given nodes reports that it is no longer a member, and returns its number.
     pub(crate) async fn wait_cut_off(&self, of: &[usize], within: Duration) -> Result<usize> {
         let began = Instant::now();
         loop {
@@ -281,46 +281,46 @@ impl Fleet {
                     return Ok(*number);
                 }
             }
-            ensure!(began.elapsed() < within, "all of {of:?} are members after {within:?}");
+            ensure!(began.elapsed() < within, "nodes {of:?} are all still members after {within:?}");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Number of the cluster's senior.
+    /// Returns the leader's node number.
     pub(crate) fn senior(&self) -> Result<usize> {
-        let view = self.view(self.active().next().context("no server runs")?)?;
-        let name = view.senior().context("there is no senior")?;
+        let view = self.view(self.active().next().context("no node is running")?)?;
+        let name = view.senior().context("cluster has no leader")?;
         self.number(&name)
     }
 
-    /// Number of a running server that is not the senior.
+    /// Returns the node number of an active follower.
     pub(crate) fn junior(&self) -> Result<usize> {
         let senior = self.senior()?;
-        self.active().find(|it| *it != senior).context("all are senior")
+        self.active().find(|it| *it != senior).context("cluster has no active follower")
     }
 
-    /// Full JIDs of the sessions on this server.
+    /// Returns the full JIDs of a node's local sessions.
     pub(crate) fn sessions(&self, number: usize) -> Result<Vec<String>> {
         let printed = self.run(number, &["session", "list", "--json"])?;
         let rows: serde_json::Value = serde_json::from_str(&printed)?;
-        let rows = rows.as_array().context("sessions are a list")?;
+        let rows = rows.as_array().context("session list is not an array")?;
         let local = rows
             .iter()
             .filter(|row| row["node"].as_str().is_none_or(|it| it == name(number)));
         local
-            .map(|row| Ok(row["jid"].as_str().context("a session has a JID")?.to_owned()))
+            .map(|row| Ok(row["jid"].as_str().context("session has no JID")?.to_owned()))
             .collect()
     }
 
-    /// Waits until all active servers list the same `count` members, with one senior.
+    /// Waits until all active nodes list the same `count` members and exactly one leader.
     pub(crate) async fn wait_members(&self, count: usize, within: Duration) -> Result<()> {
-        let what = format!("{count} members on every server");
+        let what = format!("{count} members on every node");
         self.wait(&what, within, |views| View::agree(views, count)).await
     }
 
-    /// Waits until all active servers are standalone.
+    /// Waits until all active nodes are standalone.
     pub(crate) async fn wait_alone(&self, within: Duration) -> Result<()> {
-        self.wait("all servers standalone", within, |views| {
+        self.wait("all nodes to be standalone", within, |views| {
             views.iter().all(View::is_standalone)
         })
         .await
@@ -334,7 +334,7 @@ impl Fleet {
                 return Ok(());
             }
             if began.elapsed() > within {
-                bail!("timeout after {within:?} while waiting for {what}; the servers see: {views:#?}");
+                bail!("timed out after {within:?} waiting for {what}; views: {views:#?}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -355,17 +355,17 @@ impl Fleet {
 
     // Clients.
 
-    /// Address for clients with direct TLS.
+    /// Returns the socket address of a node's direct TLS c2s listener.
     pub(crate) fn address(&self, number: usize) -> Result<SocketAddr> {
         Ok(self.server(number)?.addresses().c2s_tls)
     }
 
-    /// Logs in at this server and sends presence. The resource is the server's name.
+    /// Logs in to a node and sends initial presence, using the node's name as the resource.
     pub(crate) async fn go_online(&self, number: usize, who: &str) -> Result<Person> {
         Person::go_online(self.address(number)?, who, &name(number)).await
     }
 
-    /// Logs in users one after another, each at the next server.
+    /// Logs the users in sequentially, assigning them to nodes round-robin.
     pub(crate) async fn log_in_all(&self, names: &[&str]) -> Result<Vec<Person>> {
         let mut people = Vec::new();
         for (index, who) in names.iter().enumerate() {
@@ -374,7 +374,7 @@ impl Fleet {
         Ok(people)
     }
 
-    /// Like [`Self::log_in_all`], for users who are contacts: waits until all see each other's presence.
+    /// Like [`Self::log_in_all`], but also waits until the users, who must be contacts, see each other's presence.
     pub(crate) async fn log_in_contacts(&self, names: &[&str]) -> Result<(Vec<Person>, Vec<Jid>)> {
         let mut people = self.log_in_all(names).await?;
         let everybody: Vec<_> = people.iter().map(|it| it.jid.clone()).collect();
@@ -382,7 +382,7 @@ impl Fleet {
         Ok((people, everybody))
     }
 
-    /// Like [`Self::go_online`], but retries as real clients do. Returns how long it took.
+    /// Like [`Self::go_online`], but retries as a real client would. Also returns the elapsed time.
     pub(crate) async fn go_online_with_retries(&self, number: usize, who: &str) -> Result<(Person, Duration)> {
         let began = Instant::now();
         loop {
@@ -394,7 +394,7 @@ impl Fleet {
         }
     }
 
-    /// A running server.
+    /// Returns a node's process handle, or an error if it is not running.
     pub(crate) fn server(&self, number: usize) -> Result<&Server> {
         match &self.nodes[number - 1].state {
             ServerState::Running(server) => Ok(server),
@@ -402,12 +402,12 @@ impl Fleet {
         }
     }
 
-    /// Number of servers, running or not.
+    /// Returns the number of nodes, including stopped ones.
     pub(crate) fn size(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Numbers of the running servers that are not suspended or excluded.
+    /// Returns the numbers of all running nodes that are neither paused nor excluded.
     pub(crate) fn active(&self) -> impl Iterator<Item = usize> {
         (1..=self.nodes.len()).filter(|number| {
             let node = &self.nodes[number - 1];
@@ -417,7 +417,7 @@ impl Fleet {
 
     fn number(&self, name: &str) -> Result<usize> {
         let index = self.nodes.iter().position(|node| node.name == name);
-        Ok(index.with_context(|| format!("there is no server {name}"))? + 1)
+        Ok(index.with_context(|| format!("node {name} not found"))? + 1)
     }
 }
 
@@ -426,9 +426,9 @@ impl Drop for Fleet {
         if self.is_finished {
             return;
         }
-        // The name of the thread is the name of the test.
+        // The test harness names each thread after its test.
         let story = thread::current().name().unwrap_or("story").replace("::", ".");
-        // One test may have several fleets with a network at the same time.
+        // A test may run several networked fleets concurrently, so keep their logs apart.
         let story = match &self.net {
             Some(net) => format!("{story}.{}", net.number()),
             None => story,
@@ -453,7 +453,7 @@ fn join<T>(thread: thread::ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
     thread.join().unwrap_or_else(|_| Err(anyhow!("a thread panicked")))
 }
 
-/// Name of a server. Clients that log in there use it as their resource.
+/// Returns a node's name, which its clients also use as their resource.
 pub(crate) fn name(number: usize) -> String {
     format!("n{number}")
 }

@@ -1,4 +1,4 @@
-//! Failed logins are counted over all servers of a cluster, and forgotten on all of them.
+//! Brute-force protection: failed logins are counted and cleared cluster-wide.
 
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -9,10 +9,10 @@ use tests::support::{monitoring::until_warning, process::DOMAIN};
 
 use crate::{TIMEOUT, fleet::Fleet, person::Person};
 
-/// Number of accounts with failed logins after which an address is blocked.
+/// Number of accounts with failed logins after which an IP address is blocked.
 const ACCOUNTS_MAX: usize = 6;
 
-/// Tries a wrong password. Returns the server's failure.
+/// Logs in with a wrong password and returns the SASL failure as XML.
 async fn guess(address: SocketAddr, name: &str) -> Result<String> {
     let account = format!("{name}@{DOMAIN}").parse()?;
     let login = tokio::spawn(async move {
@@ -46,7 +46,7 @@ async fn failed_logins_at_two_servers_are_added_up_and_forgotten_together() -> R
         let failure = guess(fleet.address(at)?, &format!("mallory{attempt}")).await?;
         ensure!(
             failure.contains("not-authorized"),
-            "guess {attempt} at n{at} is answered by {failure}"
+            "unexpected response to guess {attempt} on n{at}: {failure}"
         );
     }
     let guessed = Instant::now();
@@ -58,13 +58,13 @@ async fn failed_logins_at_two_servers_are_added_up_and_forgotten_together() -> R
             ensure!(guessed.elapsed() < TIMEOUT, "n{at} counts only its own failed logins");
         }
         println!(
-            "n{at} refuses the address {:.1?} after the last guess",
+            "n{at} blocked the IP address {:.1?} after the last guess",
             guessed.elapsed()
         );
         let stranger = Person::log_in(fleet.address(at)?, "romeo", "home").await;
-        ensure!(stranger.is_err(), "n{at} accepts a stranger from a blocked address");
+        ensure!(stranger.is_err(), "n{at} accepted a first-time login from a blocked IP address");
     }
-    // She has logged in there from this address before.
+    // Juliet is exempt because she has logged in to this node from the same IP address before.
     Person::log_in(fleet.address(1)?, "juliet", "home")
         .await?
         .leave()
@@ -75,12 +75,12 @@ async fn failed_logins_at_two_servers_are_added_up_and_forgotten_together() -> R
     println!("{caches}");
 
     let blocked: serde_json::Value = serde_json::from_str(&fleet.run(2, &["lockout", "list", "--json"])?)?;
-    let address = blocked[0]["address"].as_str().context("no address is listed")?;
+    let address = blocked[0]["address"].as_str().context("no IP address is listed")?;
     fleet.run(1, &["lockout", "clear", address])?;
     let cleared = Instant::now();
     for at in [2, 1] {
         while Person::log_in(fleet.address(at)?, "romeo", "home").await.is_err() {
-            ensure!(cleared.elapsed() < TIMEOUT, "n{at} still refuses {address}");
+            ensure!(cleared.elapsed() < TIMEOUT, "n{at} still blocks {address}");
         }
     }
     fleet.finish()

@@ -1,4 +1,4 @@
-//! `docker/haproxy.cfg` with a real HAProxy: clients connect through it, and reach another server when one is down.
+//! Runs `docker/haproxy.cfg` in a real HAProxy and checks that clients fail over to another node.
 
 use std::{
     fs,
@@ -19,12 +19,11 @@ use crate::{
     person::{PASSWORD, Person},
 };
 
-/// Address from which HAProxy connects to the servers. Other clients on this machine have another one, so that they need
-/// no PROXY header.
+/// Source IP address of HAProxy's backend connections. Direct clients use a different one, so they need no PROXY
+/// header.
 pub(crate) const SOURCE: &str = "127.0.0.3";
-/// Property that lists this address, as an environment variable.
+/// Environment variable for the property that lists trusted load balancers.
 pub(crate) const BALANCERS: &str = "HEARTH_PROPERTIES__PROXY_PROTOCOL__BALANCERS";
-/// Interval for retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,7 +36,7 @@ async fn clients_connect_through_haproxy_and_reach_another_server() -> Result<()
     fleet.add_accounts(&["romeo", "juliet"])?;
     let balancer = Balancer::start(&fleet).await?;
     let story = connect_and_fail_over(&mut fleet, &balancer).await;
-    story.with_context(|| format!("log of HAProxy:\n{}", balancer.log()))?;
+    story.with_context(|| format!("HAProxy log:\n{}", balancer.log()))?;
     fleet.finish()
 }
 
@@ -49,10 +48,10 @@ async fn connect_and_fail_over(fleet: &mut Fleet, balancer: &Balancer) -> Result
         Ok(unbound) => unbound.bind("balcony").await,
         Err(refusal) => Err(refusal),
     };
-    let juliet = bound.map_err(|refusal| anyhow::anyhow!("she is refused: {}", refusal.to_xml()))?;
+    let juliet = bound.map_err(|refusal| anyhow::anyhow!("juliet's login was rejected: {}", refusal.to_xml()))?;
     let server_number = server_of(fleet, juliet.jid.as_str())?;
     println!(
-        "she came in by STARTTLS at n{server_number}, he by direct TLS at n{}",
+        "juliet connected to n{server_number} with STARTTLS, romeo to n{} with direct TLS",
         server_of(fleet, romeo.jid.as_str())?
     );
 
@@ -71,37 +70,37 @@ async fn connect_and_fail_over(fleet: &mut Fleet, balancer: &Balancer) -> Result
             }
         };
         let now = server_of(fleet, romeo.jid.as_str())?;
-        ensure!(now != victim, "n{victim} was killed, but has the session");
+        ensure!(now != victim, "n{victim} was killed but still owns the session");
         println!(
-            "n{victim} was killed: his stream ended {end} after {lost:.1?}, he is back at n{now} after {:.1?}",
+            "n{victim} killed: romeo's stream closed {end} after {lost:.1?}, reconnected to n{now} after {:.1?}",
             killed.elapsed()
         );
     }
     Ok(())
 }
 
-/// Number of the server with this session.
+/// Returns the number of the node that owns the session `jid`.
 fn server_of(fleet: &Fleet, jid: &str) -> Result<usize> {
     for number in fleet.active() {
         if fleet.sessions(number)?.iter().any(|it| it == jid) {
             return Ok(number);
         }
     }
-    bail!("no server has {jid}")
+    bail!("no node owns {jid}")
 }
 
 /// A running HAProxy.
 pub(crate) struct Balancer {
     starttls: SocketAddr,
     direct_tls: SocketAddr,
-    /// For web clients. There is no TLS here, because the test clients need none.
+    /// The frontend for web clients. It uses plain HTTP because the test clients do not need TLS.
     pub(crate) web: SocketAddr,
     directory: TempDir,
     _process: Guarded,
 }
 
 impl Balancer {
-    /// Starts HAProxy with the shipped file. Only addresses are changed, and unused ports are left out.
+    /// Starts HAProxy with the shipped configuration, changing only the socket addresses and removing unused sections.
     pub(crate) async fn start(fleet: &Fleet) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("haproxy.").tempdir()?;
         let mut text = fs::read_to_string(tools::source("../docker/haproxy.cfg"))?;
@@ -111,7 +110,7 @@ impl Balancer {
         replace_once(&mut text, "bind :5222", &format!("bind {starttls}"))?;
         replace_once(&mut text, "bind :5223", &format!("bind {direct_tls}"))?;
         replace_once(&mut text, "bind :443", &format!("bind {web}"))?;
-        // These servers listen neither for other domains nor for certificate authorities.
+        // The test nodes have no s2s or ACME listeners.
         for section in [
             "frontend federation",
             "frontend acme",
@@ -126,8 +125,8 @@ impl Balancer {
         }
         for number in fleet.active() {
             let addresses = fleet.server(number)?.addresses();
-            let admin = addresses.admin.context("the server has a monitoring address")?.port();
-            let http = addresses.http.context("the server does not listen for HTTP")?;
+            let admin = addresses.admin.context("node has no admin listener")?.port();
+            let http = addresses.http.context("node is not listening for HTTP")?;
             for (port, address) in [(5222, addresses.c2s), (5223, addresses.c2s_tls), (7443, http)] {
                 replace_once(
                     &mut text,
@@ -136,13 +135,14 @@ impl Balancer {
                 )?;
             }
         }
+
         let file = directory.path().join("haproxy.cfg");
         fs::write(&file, text)?;
         let mut command = Command::new(testenv::programs::find("haproxy")?);
         command.arg("-db").arg("-f").arg(&file);
         let log = directory.path().join("log");
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))
-            .context("Debian's package haproxy is needed: `cargo xtask test --full` installs it")?;
+            .context("the Debian package haproxy is required; run `cargo xtask test --full` to install it")?;
         let balancer = Self {
             starttls,
             direct_tls,
@@ -158,7 +158,7 @@ impl Balancer {
         let began = Instant::now();
         for address in [self.starttls, self.direct_tls, self.web] {
             while Wire::plain(address).await.is_err() {
-                ensure!(began.elapsed() < TIMEOUT, "HAProxy does not listen:\n{}", self.log());
+                ensure!(began.elapsed() < TIMEOUT, "HAProxy is not listening:\n{}", self.log());
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
@@ -170,7 +170,7 @@ impl Balancer {
     }
 }
 
-/// Replaces a text that must occur exactly once.
+/// Replaces `old`, which must occur exactly once, with `new`.
 pub(crate) fn replace_once(text: &mut String, old: &str, new: &str) -> Result<()> {
     ensure!(
         text.matches(old).count() == 1,

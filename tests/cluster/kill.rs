@@ -1,4 +1,4 @@
-//! `kill -9`: the server's users become unavailable once, and everybody else stays online.
+//! Node crashes (SIGKILL): each user on the killed node goes unavailable exactly once, and all others stay online.
 
 use std::time::{Duration, Instant};
 
@@ -13,13 +13,13 @@ use crate::{
     person::{Person, all_exchange_messages, all_see_available, expect_only_lost, wait_until_all_unavailable},
 };
 
-/// Two users for every server.
+/// Two users per node.
 const NAMES: [&str; 6] = ["romeo", "juliet", "mercutio", "nurse", "tybalt", "rosaline"];
-/// A user who logs in later.
+/// The user who logs in after the crash.
 const LATE: &str = "benvolio";
-/// Maximum time until the last server of a cluster accepts logins.
+/// Maximum time until the last surviving node accepts logins again.
 const FAILOVER_MAX: Duration = Duration::from_secs(12);
-/// Timeout for all servers to start, migrate and join on a busy machine.
+/// Timeout for all nodes to start, migrate and join on a busy machine.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,20 +44,20 @@ async fn kill_junior_then_senior(kind: Kind, count: usize) -> Result<()> {
     let (mut people, _) = fleet.log_in_contacts(&NAMES[..2 * count]).await?;
 
     let junior = fleet.junior()?;
-    kill_and_recover(&mut fleet, junior, &mut people, "a junior").await?;
+    kill_and_recover(&mut fleet, junior, &mut people, "follower").await?;
     let began = Instant::now();
     fleet.restart(junior)?;
     fleet.wait_members(count, TIMEOUT).await?;
     println!(
-        "{kind}, {count} servers: the junior is back after {:.1?}",
+        "{kind}, {count} nodes: follower rejoined after {:.1?}",
         began.elapsed()
     );
     let senior = fleet.senior()?;
-    kill_and_recover(&mut fleet, senior, &mut people, "the senior").await?;
+    kill_and_recover(&mut fleet, senior, &mut people, "leader").await?;
     fleet.finish()
 }
 
-/// Kills a server. Its users become unavailable, log in at another server, and everybody can chat again.
+/// Kills a node and checks that its users go unavailable, can log in to a surviving node and can chat again.
 async fn kill_and_recover(fleet: &mut Fleet, victim: usize, people: &mut Vec<Person>, role: &str) -> Result<()> {
     let count = fleet.active().count();
     let resource = crate::fleet::name(victim);
@@ -67,9 +67,9 @@ async fn kill_and_recover(fleet: &mut Fleet, victim: usize, people: &mut Vec<Per
 
     let killed = Instant::now();
     fleet.kill(victim);
-    // The connections are dropped only now: closing them earlier would also make the users unavailable.
+    // Drop the connections only after the kill, since closing them would itself make the users unavailable.
     let lost: Vec<_> = lost.into_iter().map(|it| it.jid).collect();
-    let survivor = fleet.active().next().context("one survives")?;
+    let survivor = fleet.active().next().context("no surviving node")?;
     let (mut late, login) = fleet.go_online_with_retries(survivor, LATE).await?;
     let chat = all_exchange_messages(&mut living).await?;
     let missed = wait_until_all_unavailable(&mut living, &lost, killed).await?;
@@ -80,20 +80,20 @@ async fn kill_and_recover(fleet: &mut Fleet, victim: usize, people: &mut Vec<Per
     late.expect_connected().await?;
     late.leave().await?;
     println!(
-        "{role} of {count} was killed: its users are unavailable after {missed:.1?}, the members agree after {settled:.1?}; \
-         meanwhile a login took {login:.1?}, a message {chat:.1?} at most"
+        "{count} nodes, {role} killed: its users went unavailable after {missed:.1?}, membership converged after \
+         {settled:.1?}; meanwhile login took {login:.1?}, max message latency {chat:.1?}"
     );
 
     let again = Instant::now();
     for jid in &lost {
-        let name = jid.local().context("an account has a local part")?;
+        let name = jid.local().context("JID has no localpart")?;
         let mut person = fleet.go_online_with_retries(survivor, name).await?.0;
         all_see_available(&mut living, std::slice::from_ref(&person.jid)).await?;
         let others: Vec<_> = living.iter().map(|it| it.jid.clone()).collect();
         all_see_available(std::slice::from_mut(&mut person), &others).await?;
         living.push(person);
     }
-    println!("its users are online at another server after {:.1?}", again.elapsed());
+    println!("displaced users reconnected after {:.1?}", again.elapsed());
     all_exchange_messages(&mut living).await?;
     *people = living;
     Ok(())
@@ -111,7 +111,7 @@ async fn servers_form_one_cluster_again_after_all_were_killed() -> Result<()> {
     let started = began.elapsed();
     fleet.wait_members(3, RESTART_TIMEOUT).await?;
     println!(
-        "all three were killed: started after {started:.1?}, one cluster after {:.1?}",
+        "all 3 nodes killed: restarted after {started:.1?}, cluster formed after {:.1?}",
         began.elapsed()
     );
     let (mut people, _) = fleet.log_in_contacts(names).await?;
@@ -135,7 +135,7 @@ async fn the_last_of_three_servers_stays_in_service() -> Result<()> {
     let (mut people, everybody) = fleet.log_in_contacts(&NAMES[..3]).await?;
     let (senior, junior) = (fleet.senior()?, fleet.junior()?);
     let last = fleet.active().find(|it| ![senior, junior].contains(it));
-    let last = last.context("there are three")?;
+    let last = last.context("no third node")?;
 
     let mut survivor = people.swap_remove(last - 1);
     let mark = survivor.mark();
@@ -152,12 +152,13 @@ async fn the_last_of_three_servers_stays_in_service() -> Result<()> {
     survivor.send_message_to(&mut late).await?;
     late.send_message_to(&mut survivor).await?;
     expect_only_lost(std::slice::from_mut(&mut survivor), &[mark], &lost, &everybody).await?;
+
     let again = Instant::now();
     fleet.start_all()?;
     fleet.wait_members(3, RESTART_TIMEOUT).await?;
     println!(
-        "two of three were killed: a login at the third works after {login:.1?}, their users are unavailable after {missed:.1?}, it \
-         is the only member after {alone:.1?}; all are back after {:.1?}",
+        "2 of 3 nodes killed: login on the survivor took {login:.1?}, lost users went unavailable after \
+         {missed:.1?}, membership converged after {alone:.1?}; both nodes rejoined after {:.1?}",
         again.elapsed()
     );
     survivor.expect_connected().await?;

@@ -1,4 +1,4 @@
-//! A standby takes over that lacks the last commits.
+//! Database failover to a standby that is missing the most recent commits.
 
 use std::{
     sync::atomic::Ordering,
@@ -19,13 +19,13 @@ use crate::{
     person::{Person, all_exchange_messages, make_contacts},
 };
 
-/// Time in which a server writes more than one heartbeat.
+/// Long enough for a node to write more than one heartbeat.
 const LAG: Duration = Duration::from_secs(5);
 
 async fn wait_until_all_have_logged(fleet: &Fleet, text: &str) -> Result<()> {
     let began = Instant::now();
     while !fleet.active().all(|number| has_logged(fleet, number, text)) {
-        ensure!(began.elapsed() < TIMEOUT, "not every server has logged {text:?}");
+        ensure!(began.elapsed() < TIMEOUT, "not every node has logged {text:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(())
@@ -40,7 +40,7 @@ async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> R
     fleet.form_cluster(&WRITERS[..SERVERS]).await?;
     let (mut people, _) = fleet.log_in_contacts(&WRITERS[..SERVERS]).await?;
 
-    // The standby learns neither of this account, nor of the new id of the third server.
+    // The standby misses both this account and n3's new node ID.
     block_in_place(|| pair.stop_replication())?;
     fleet.add_accounts(&["ghost"])?;
     let mut ghost = fleet.go_online(2, "ghost").await?;
@@ -55,16 +55,16 @@ async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> R
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
     ghost.expect_end(TIMEOUT).await?;
     fleet.wait_members(SERVERS, TIMEOUT).await?;
-    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
+    ensure!(node_ids(&fleet)? == nodes, "node IDs changed from {nodes:?}");
     all_exchange_messages(&mut people).await?;
     add_contact(&mut people[0], "kept").await?;
 
-    // The former primary comes back, and accepts writes. A server that starts now must not take it.
+    // The former primary returns and accepts writes, but a node that starts now must not use it.
     block_in_place(|| pair.standby().resume())?;
     fleet.kill(2);
     fleet.restart(2)?;
     fleet.wait_members(SERVERS, TIMEOUT).await?;
-    ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node id was given twice");
+    ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node ID was reused");
     ensure!(fleet.go_online(2, "ghost").await.is_err(), "n2 uses the former primary");
     fleet.finish()
 }
@@ -146,11 +146,11 @@ async fn a_loss_is_reported_although_pgbouncer_keeps_the_connections() -> Result
     fleet.finish()
 }
 
-/// How the server reaches the promoted standby.
+/// The route by which the node reaches the promoted standby.
 #[derive(Debug, Clone, Copy)]
 enum Route {
     HostList,
-    /// The server's connections survive the failover.
+    /// Through PgBouncer, so the node's connections survive the failover.
     Pooler,
 }
 
@@ -205,15 +205,15 @@ async fn lose_accounts(route: Route) -> Result<()> {
 
     let primary = address.pair.primary();
     let leaked = primary.query(LEAKED)?;
-    ensure!(leaked == "0", "new accounts have {leaked} messages of lost ones");
+    ensure!(leaked == "0", "new accounts inherited {leaked} messages from lost accounts");
     let reused = primary.query(&format!(
         "SELECT localpart FROM accounts WHERE localpart LIKE 'new%' AND id <= {highest_lost}"
     ))?;
-    ensure!(reused.is_empty(), "these accounts have the IDs of lost ones: {reused}");
+    ensure!(reused.is_empty(), "new accounts reused the IDs of lost accounts: {reused}");
     fleet.finish()
 }
 
-/// Adds a contact to the roster, and waits for its push.
+/// Adds a contact and waits for the roster push.
 async fn add_contact(person: &mut Person, name: &str) -> Result<()> {
     let contact = jid(name)?;
     let query = format!("<query xmlns='{}'><item jid='{contact}'/></query>", ns::ROSTER);

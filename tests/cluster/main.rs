@@ -1,19 +1,20 @@
-//! Cluster tests with real `hearth` processes on this machine and a private database.
+//! Cluster tests that run real `hearth` processes on this machine against a private database.
 //!
-//! Servers are started together, killed, suspended, joined and separated, and lose their database, while users are
-//! online. `fleet.rs` has the servers, `person.rs` the users. Every test prints its measurements; its own time limits
-//! are generous.
+//! With users online, the tests start, kill, pause, join and partition nodes and take their database down. `fleet.rs`
+//! manages the nodes and `user.rs` the clients. Each test prints its measurements but enforces only generous time
+//! limits.
 //!
-//! Tests with network faults use a private network (`net.rs`) and need root. `faults.rs` lists the faults,
-//! `acked_messages.rs` checks that no acknowledged message is lost. `matrix.rs` repeats all faults and prints a table
-//! of times, as often as `HEARTH_CLUSTER_MATRIX_RUNS` says.
+//! Tests with network faults use a private network (`net.rs`) and require root. `faults.rs` defines the faults, and
+//! `acked_messages.rs` checks that no acknowledged message is lost. `matrix.rs` runs every fault
+//! `HEARTH_CLUSTER_MATRIX_RUNS` times and prints a table of recovery times.
 //!
-//! These environment variables set sizes: `HEARTH_CLUSTER_TOGGLES` (10), `HEARTH_CLUSTER_PAUSE_SECS` (20),
-//! `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000), `HEARTH_CLUSTER_AWAY_SECS` (15),
-//! `HEARTH_CLUSTER_STARTS` (3), `HEARTH_CLUSTER_FLAP_SECS` (15), `HEARTH_CLUSTER_CUT_SECS` (15),
-//! `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2).
-//! `rooms.rs`, `room_acts.rs` and `chaos/` have more. `HEARTH_CLUSTER_LOG` is the log level of the
-//! servers (info). A failed test prints where their logs are.
+//! These environment variables scale the tests (defaults in parentheses): `HEARTH_CLUSTER_TOGGLES` (10),
+//! `HEARTH_CLUSTER_PAUSE_SECS` (20), `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000),
+//! `HEARTH_CLUSTER_AWAY_SECS` (15), `HEARTH_CLUSTER_STARTS` (3), `HEARTH_CLUSTER_FLAP_SECS` (15),
+//! `HEARTH_CLUSTER_CUT_SECS` (15), `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2). See `rooms.rs`,
+//! `room_actions.rs` and `chaos/` for others.
+//!
+//! `HEARTH_CLUSTER_LOG` sets the nodes' log level (default `info`). A failing test prints the location of their logs.
 
 mod acked_messages;
 mod allowed;
@@ -70,10 +71,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-/// Timeout for single steps. Generous, because the machine may be busy.
+/// Timeout for a single step, with headroom for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A value from an environment variable, or the default.
+/// Parses an environment variable, or returns `default` if it is unset.
 fn from_env<T>(name: &str, default: T) -> Result<T>
 where
     T: std::str::FromStr,
@@ -82,5 +83,5 @@ where
     let Ok(text) = std::env::var(name) else {
         return Ok(default);
     };
-    text.parse().with_context(|| format!("{name} is {text:?}"))
+    text.parse().with_context(|| format!("invalid {name}: {text:?}"))
 }

@@ -1,9 +1,11 @@
-//! Repeats every fault and prints a table of recovery times. Not part of the default test run.
+//! Runs every fault repeatedly and prints a table of recovery times. Not part of the default test run.
 //!
-//! `HEARTH_CLUSTER_MATRIX_RUNS=20 cargo test -p tests -F e2e --test cluster matrix -- --nocapture`. Without this variable the
-//! test does nothing. More variables: `HEARTH_CLUSTER_MATRIX_ONLY`, cluster sizes (`3` or `2,5`);
-//! `HEARTH_CLUSTER_MATRIX_FAULT`, parts of the names of faults (`Silence` or `Kill,PowerLoss`);
-//! `HEARTH_CLUSTER_MATRIX_AT_ONCE`, number of table rows to run at the same time.
+//! Run it with `HEARTH_CLUSTER_MATRIX_RUNS=20 cargo test -p tests -F e2e --test cluster matrix -- --nocapture`. The
+//! test does nothing unless that variable is set. Optional variables:
+//!
+//! - `HEARTH_CLUSTER_MATRIX_ONLY`: cluster sizes, such as `3` or `2,5`.
+//! - `HEARTH_CLUSTER_MATRIX_FAULT`: substrings of fault names, such as `Pause` or `Kill,PowerLoss`.
+//! - `HEARTH_CLUSTER_MATRIX_AT_ONCE`: number of table rows to run concurrently.
 
 use std::{fmt, time::Duration};
 
@@ -24,7 +26,7 @@ const DATABASE_DOWN: Duration = Duration::from_secs(15);
 const FLAP: Duration = Duration::from_secs(20);
 const DATABASE_DOWN_LONG: Duration = Duration::from_secs(120);
 
-/// Cluster sizes, each with its faults.
+/// The faults to run for each cluster size.
 const MATRIX: &[(usize, &[Fault])] = &[
     (
         2,
@@ -95,6 +97,7 @@ async fn matrix() -> Result<()> {
             .any(|partition| format!("{fault:?}").contains(partition))
     };
     let cells = cells.filter(|(_, fault)| is_named(fault));
+
     let mut results = stream::iter(cells)
         .map(|(servers, fault)| tokio::spawn(repeat(servers, fault, runs)))
         .buffered(at_once);
@@ -104,9 +107,10 @@ async fn matrix() -> Result<()> {
         table.push(row);
         failures_found.extend(failures);
     }
+
     println!(
         "{:<30} {:<22} {:<22} {:<22} (min/median/max in s)",
-        "fault", "first notice", "login works", "all members again"
+        "fault", "first unavailable", "login", "full recovery"
     );
     for row in &table {
         println!("{row}");
@@ -114,13 +118,13 @@ async fn matrix() -> Result<()> {
     failures_found.into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Runs one fault repeatedly with the same fleet. After a failure, the next run starts a new one.
+/// Runs one fault repeatedly against the same fleet, replacing the fleet after a failed run.
 async fn repeat(servers: usize, fault: Fault, runs: usize) -> (Row, Vec<anyhow::Error>) {
     let (mut times, mut failures) = (Vec::new(), Vec::new());
     let mut network_fleet = None;
     for run in 1..=runs {
         let result = run_fault(&mut network_fleet, servers, fault).await;
-        match result.with_context(|| format!("run number {run}")) {
+        match result.with_context(|| format!("run {run}")) {
             Ok(took) => times.push(took),
             Err(error) => {
                 eprintln!("{error:?}");
@@ -141,7 +145,7 @@ async fn run_fault(network_fleet: &mut Option<NetworkFleet>, servers: usize, fau
     if network_fleet.is_none() {
         *network_fleet = Some(NetworkFleet::start(servers).await?);
     }
-    network_fleet.as_mut().context("just founded")?.run_fault(fault).await
+    network_fleet.as_mut().context("fleet was not started")?.run_fault(fault).await
 }
 
 /// One row of the table.
@@ -154,7 +158,7 @@ struct Row {
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = |pick: fn(&Times) -> Option<Duration>| spread(self.times.iter().filter_map(pick).collect());
-        let fault = format!("{:?} of {}", self.fault, self.servers);
+        let fault = format!("{:?}, {} nodes", self.fault, self.servers);
         write!(
             f,
             "{fault:<30} {:<22} {:<22} {:<22} {} runs",
@@ -166,6 +170,7 @@ impl fmt::Display for Row {
     }
 }
 
+/// Formats `times` as `min/median/max` in seconds.
 fn spread(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let (Some(first), Some(last)) = (times.first(), times.last()) else {

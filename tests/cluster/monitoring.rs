@@ -1,4 +1,4 @@
-//! Every member shows the warnings of the whole cluster, and its metrics follow what happens.
+//! Checks that every node reports cluster-wide warnings and that metrics track the server's state.
 
 use anyhow::{Context as _, Result, ensure};
 use testkit::databases::Kind;
@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use crate::{TIMEOUT, fleet::Fleet};
 
-/// Waits until all running servers have this value.
+/// Waits until the metric `series` equals `expected` on every active node.
 fn everywhere(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
     block_in_place(|| {
         fleet
@@ -16,7 +16,7 @@ fn everywhere(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
     })
 }
 
-/// Waits until all running servers list this warning.
+/// Waits until every active node lists a warning about `subject` that contains `words`.
 fn warned_everywhere(fleet: &Fleet, subject: &str, words: &str) -> Result<()> {
     block_in_place(|| {
         fleet
@@ -34,7 +34,7 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     for (variable, value) in certificate_settings(directory.path(), 19)? {
         fleet.set(2, variable, &value)?;
     }
-    // The first member is the senior, and so goes on making the backups.
+    // The first member becomes the leader, so it remains responsible for backups.
     fleet.restart(1)?;
     warned_everywhere(&fleet, "backup", "the last backup failed")?;
     everywhere(&fleet, "hearth_cluster_enabled ", 0)?;
@@ -56,14 +56,14 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
         until_metric(fleet.server(at)?, "hearth_backup_failed ", u32::from(at == 1))?;
     }
 
-    // The self-test of n3 accepts the certificate that only n2 has, and n1 shows its result.
+    // The self-test on n3 accepts a certificate that only n2 has, and the result is visible on n1.
     let n2 = format!(
         "https://localhost:{}",
         fleet
             .server(2)?
             .addresses()
             .http_tls
-            .context("n2 listens with TLS")?
+            .context("n2 has no HTTPS listener")?
             .port()
     );
     fleet.run(3, &["property", "set", "http.public_url", &n2])?;
@@ -85,7 +85,7 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     )?;
     everywhere(&fleet, "hearth_cluster_members ", 2)?;
     everywhere(&fleet, "hearth_cluster_failed_servers ", 1)?;
-    // Nothing of the killed server stays but the warning that it has failed.
+    // The failure warning must be the only remaining series that mentions the killed node.
     block_in_place(|| {
         until(|| {
             let page = scrape(fleet.server(3)?)?;
@@ -113,7 +113,7 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     everywhere(&fleet, "hearth_sessions ", 2)?;
     everywhere(&fleet, "hearth_auth_successes_total{", 2)?;
     everywhere(&fleet, "hearth_messages_total ", 2)?;
-    // The offline message has waited for its recipient, not for the server.
+    // The offline message does not count toward delivery latency, because it was waiting for its recipient.
     everywhere(&fleet, "hearth_message_delivery_seconds_count ", 1)?;
 
     romeo
@@ -122,7 +122,7 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     everywhere(&fleet, "hearth_muc_rooms ", 1)?;
     everywhere(&fleet, "hearth_muc_occupants ", 1)?;
 
-    // Each of the two sessions allows three more connections, so the ninth is too many.
+    // Each of the two sessions raises the limit by three, so the ninth connection exceeds it.
     let mut idle = Vec::new();
     for _ in 3..=9 {
         idle.push(tokio::net::TcpStream::connect(fleet.address(1)?).await?);
@@ -147,7 +147,7 @@ async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
     ensure!(jobs.contains(" n1 ") || jobs.contains(" n2 "), "{jobs}");
 
     // The admin listener accepts no uploads.
-    let admin = fleet.server(2)?.addresses().admin.context("n2 has an admin listener")?;
+    let admin = fleet.server(2)?.addresses().admin.context("n2 has no admin listener")?;
     fleet.run(2, &["property", "set", "http.public_url", &format!("http://{admin}")])?;
     block_in_place(|| {
         until(|| {

@@ -1,8 +1,9 @@
-//! A private network: each server and the database are connected to one switch by a cable of their own.
+//! A private network for fault injection, in which each node and the database attach to a switch (a Linux bridge)
+//! through their own veth pair.
 //!
-//! Each of them, and the switch, is an unnamed network namespace. A namespace exists as long as a process in it, so
-//! that nothing is left over however the test ends. Clients are outside, connected to the switch by another cable. Lost
-//! packets are lost without an error: they go to a hardware address that nobody has.
+//! The nodes, the database and the switch each live in an anonymous network namespace. Such a namespace disappears with
+//! its last process, so nothing leaks however the test ends. Clients stay in the test's own namespace and attach
+//! through one more veth pair. Packets are dropped silently by directing them to an unused MAC address.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -16,28 +17,28 @@ use anyhow::{Context as _, Result, bail, ensure};
 use testkit::databases::{Durability, Network, Server};
 use tests::support::child;
 
-/// Numbers of test networks on this machine: the third byte of their addresses.
+/// Available network numbers, used as the third octet of IP addresses.
 const NETWORKS: std::ops::Range<u8> = 1..255;
-/// Below the range of [`testenv::ports`].
+/// Base of the ports that reserve network numbers, below the range of [`testenv::ports`].
 const FIRST_LOCK_PORT: u16 = 17_700;
-/// Timeout for the kernel to bring up a cable, which takes longer when there are many.
+/// Timeout for the kernel to bring up a link, which gets slower as the number of links grows.
 const PLUG_TIMEOUT_SECS: usize = 20;
-/// Last byte of the address of server 0.
+/// Added to a node's number to form the last octet of its IP address.
 const FIRST_SERVER: u8 = 10;
 
-/// A participant of the network.
+/// An endpoint on the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Peer {
-    /// The test process with all clients.
+    /// The test process, which runs all clients.
     Clients,
     Database,
-    /// A server by its number.
+    /// A Hearth node, by 1-based number.
     Server(usize),
 }
 
 use Peer::{Clients, Database};
 
-/// A network with a database and namespaces for servers.
+/// A private network with a running database and one namespace per node.
 pub(crate) struct Net {
     number: u8,
     database: Server,
@@ -83,7 +84,7 @@ impl Net {
         &mut self.database
     }
 
-    /// Where further database servers can run. Port 5432 is taken.
+    /// Returns the network settings for additional database servers. Port 5432 is already in use.
     pub(crate) fn database_network(&self) -> Network {
         database_network(self.number, &self.database_namespace)
     }
@@ -92,17 +93,17 @@ impl Net {
         self.database.url()
     }
 
-    /// The command that runs another command in a server's namespace.
+    /// Returns the command prefix that runs a program in a node's namespace.
     pub(crate) fn enter_command(&self, server: usize) -> Vec<String> {
         self.servers[server - 1].enter_command()
     }
 
-    /// Drops all packets from one participant to another.
+    /// Drops all packets in one direction.
     pub(crate) fn drop_packets(&self, from: Peer, to: Peer) -> Result<()> {
         self.send_to(from, to, UNUSED_ADDRESS, "permanent")
     }
 
-    /// Delivers these packets again.
+    /// Undoes `drop_packets`.
     pub(crate) fn restore_packets(&self, from: Peer, to: Peer) -> Result<()> {
         self.send_to(from, to, &hardware(self.number, to), "reachable")
     }
@@ -119,24 +120,24 @@ impl Net {
         ))
     }
 
-    /// Cuts the connection in both directions.
+    /// Drops all packets between two endpoints, in both directions.
     pub(crate) fn cut(&self, one: Peer, other: Peer) -> Result<()> {
         self.drop_packets(one, other)?;
         self.drop_packets(other, one)
     }
 
-    /// Restores the connection in both directions.
+    /// Undoes `cut`.
     pub(crate) fn heal(&self, one: Peer, other: Peer) -> Result<()> {
         self.restore_packets(one, other)?;
         self.restore_packets(other, one)
     }
 
-    /// Unplugs a server's cable.
+    /// Takes a node's link down.
     pub(crate) fn unplug(&self, server: usize) -> Result<()> {
         self.switch.ip(&format!("link set {} down", port(Peer::Server(server))))
     }
 
-    /// Plugs the cable in again, and waits until the connection works.
+    /// Brings a node's link back up and waits until it can reach the database.
     pub(crate) fn plug(&self, server: usize) -> Result<()> {
         self.switch.ip(&format!("link set {} up", port(Peer::Server(server))))?;
         let probe = format!("exec 3<>/dev/tcp/{}/5432", self.address(Database));
@@ -147,15 +148,15 @@ impl Net {
                 return Ok(());
             }
         }
-        bail!("the database cannot be reached after plugging the cable in")
+        bail!("database is unreachable after bringing the link up")
     }
 
-    /// The number of this network on the machine.
+    /// Returns the network number, which is unique on this machine.
     pub(crate) fn number(&self) -> u8 {
         self.number
     }
 
-    /// Sets a server's `/etc/resolv.conf`.
+    /// Bind-mounts `configuration` over a node's `/etc/resolv.conf`.
     pub(crate) fn resolve_by(&self, server: usize, configuration: &Path) -> Result<()> {
         let mut mount = self.servers[server - 1].command();
         mount.args(["mount", "--bind"]).arg(configuration);
@@ -171,15 +172,15 @@ fn database_network(net: u8, namespace: &Namespace) -> Network {
     }
 }
 
-/// A hardware address that nobody has. The switch forwards packets for it to everybody, and all ignore them.
+/// An unassigned MAC address. The switch floods frames for it to all ports, where they are ignored.
 const UNUSED_ADDRESS: &str = "02:ff:ff:ff:ff:ff";
 
-/// Last byte of a participant's addresses.
+/// Returns the last octet of an endpoint's IP and MAC addresses.
 fn last_byte(peer: Peer) -> u8 {
     match peer {
         Clients => 1,
         Database => 2,
-        Peer::Server(number) => FIRST_SERVER + u8::try_from(number).expect("there are few servers"),
+        Peer::Server(number) => FIRST_SERVER + u8::try_from(number).expect("node number fits in an octet"),
     }
 }
 
@@ -191,7 +192,7 @@ fn hardware(net: u8, peer: Peer) -> String {
     format!("02:00:00:00:{net:02x}:{:02x}", last_byte(peer))
 }
 
-/// Name of the switch's end of a cable.
+/// Returns the interface name for the switch side of an endpoint's veth pair.
 fn port(peer: Peer) -> String {
     format!("port{}", last_byte(peer))
 }
@@ -208,12 +209,12 @@ fn plug_in(net: u8, switch: &Namespace, peer: Peer, namespace: &Namespace) -> Re
     ))
 }
 
-/// Name of the outer end of the clients' cable.
+/// Returns the interface name for the outer side of the clients' veth pair.
 fn cable(net: u8) -> String {
     format!("hearth{net}")
 }
 
-/// Connects the clients. The kernel removes the outer end with the inner one, which it removes with the switch.
+/// Attaches the clients. The kernel deletes both ends of the veth pair when the switch's namespace is destroyed.
 fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
     let (port, hardware, address) = (port(Clients), hardware(net, Clients), address(net, Clients));
     let name = cable(net);
@@ -228,22 +229,22 @@ fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
     switch.ip(&format!("link set {port} master switch up"))
 }
 
-/// Reserves a network number. Test processes run in parallel, so each listens on a port derived from the
-/// number, which the kernel frees when the process ends.
+/// Reserves a network number among parallel test processes. The lock is a listener on a port derived from the number,
+/// which the kernel releases when the process exits.
 fn free_number() -> Result<(u8, TcpListener)> {
     static STARTED: AtomicU32 = AtomicU32::new(0);
-    // The next network of this process starts its search at another number.
+    // Start each search in this process at a different number.
     let begin = std::process::id().wrapping_add(STARTED.fetch_add(1, Ordering::Relaxed)) % u32::from(NETWORKS.end);
     let mut numbers = NETWORKS.cycle().skip(begin.try_into()?).take(NETWORKS.len());
     let reservation = numbers.find_map(|number| {
-        // A clients' cable may exist a moment longer than its network.
+        // The client interface can briefly outlive its network.
         if Path::new(&format!("/sys/class/net/{}", cable(number))).exists() {
             return None;
         }
         let lock = TcpListener::bind((Ipv4Addr::LOCALHOST, FIRST_LOCK_PORT + u16::from(number)));
         Some((number, lock.ok()?))
     });
-    reservation.context("all networks are taken")
+    reservation.context("no free network number")
 }
 
 impl Namespace {
@@ -253,12 +254,12 @@ impl Namespace {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("cannot start unshare (util-linux)")?;
+            .context("failed to start unshare (util-linux)")?;
         let mut line = String::new();
-        let output = process.stdout.take().context("output is piped")?;
+        let output = process.stdout.take().context("stdout is not piped")?;
         BufReader::new(output).read_line(&mut line)?;
         let namespace = Self { process };
-        ensure!(line.trim() == "made", "creating a network namespace needs root");
+        ensure!(line.trim() == "made", "creating a network namespace requires root");
         Ok(namespace)
     }
 

@@ -1,4 +1,4 @@
-//! A fleet on a private network with one user at every server, and a measured run of each fault.
+//! Runs faults against a fleet on a private network and measures how long recovery takes.
 
 use std::time::{Duration, Instant};
 
@@ -12,28 +12,28 @@ use crate::{
     person::{Person, all_exchange_messages, all_see_available, expect_only_lost, is_unavailable},
 };
 
-/// One user for every server.
+/// One user per node.
 pub(crate) const NAMES: [&str; 5] = ["romeo", "juliet", "mercutio", "nurse", "tybalt"];
 /// The user who logs in during a fault.
 pub(crate) const LATE: &str = "benvolio";
-/// Timeout until all servers are members again.
+/// Timeout for all nodes to rejoin.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between two rounds of messages during a fault.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Measured times of one fault.
+/// Measurements from one run of a fault.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Times {
-    /// From the start of the fault until the first notice that a contact is unavailable.
+    /// Time from injecting the fault to the first unavailable presence from a lost contact.
     pub(crate) first_notice: Option<Duration>,
-    /// Until a login succeeds at a remaining server. Measured from the start of the fault, or from its end if no login
-    /// is possible before.
+    /// Time until a login succeeds on a surviving node. Measured from injection, or from healing if the fault prevents
+    /// logins.
     pub(crate) login: Duration,
-    /// From the end of the fault until all servers are members again.
+    /// Time from healing the fault until all nodes have rejoined.
     pub(crate) healed: Duration,
 }
 
-/// A fleet on a private network, and one user at every server. All of them are contacts.
+/// A fleet on a private network with one user per node. All users are mutual contacts.
 pub(crate) struct NetworkFleet {
     pub(crate) fleet: Fleet,
     people: Vec<Person>,
@@ -53,7 +53,7 @@ impl NetworkFleet {
         Ok(network_fleet)
     }
 
-    /// Logs in the users who are not connected, and checks that all can chat.
+    /// Logs in any disconnected users and checks that all can chat with each other.
     async fn reconnect_all(&mut self) -> Result<()> {
         for (server, name) in NAMES[..self.fleet.size()].iter().enumerate() {
             let is_online = |it: &Person| it.jid.local() == Some(*name);
@@ -68,7 +68,7 @@ impl NetworkFleet {
         Ok(())
     }
 
-    /// Runs a fault from its start to the complete recovery.
+    /// Injects a fault, heals it and waits for full recovery.
     pub(crate) async fn run_fault(&mut self, fault: Fault) -> Result<Times> {
         let times = match fault {
             Fault::WithoutDatabase(duration) | Fault::CutFromDatabase(_, duration) | Fault::Flap(duration) => {
@@ -77,12 +77,12 @@ impl NetworkFleet {
             Fault::AllKilled => self.run_with_total_loss(fault).await,
             _ => self.run_with_losses(fault).await,
         };
-        let times = times.with_context(|| format!("{fault:?}, {} servers", self.fleet.size()))?;
+        let times = times.with_context(|| format!("{fault:?}, {} nodes", self.fleet.size()))?;
         let first_notice = times
             .first_notice
-            .map(|first_notice| format!("first notice after {first_notice:.2?}, "));
+            .map(|first_notice| format!("first unavailable presence after {first_notice:.2?}, "));
         println!(
-            "{fault:?}, {} servers: {}a login works after {:.1?}, all are members again {:.1?} after its end",
+            "{fault:?}, {} nodes: {}login succeeded after {:.1?}, all nodes rejoined {:.1?} after healing",
             self.fleet.size(),
             first_notice.unwrap_or_default(),
             times.login,
@@ -100,11 +100,11 @@ impl NetworkFleet {
         let began = Instant::now();
         let victims = fault.begin(&mut self.fleet, members).await?;
 
-        // The lost clients keep their connections for now: closing them would also make the users unavailable.
+        // Keep the lost clients' connections open, since closing them would itself make the users unavailable.
         let lost: Vec<_> = marked.extract_if(.., |(_, it)| is_at(&it.jid, &victims)).collect();
         let lost_jids: Vec<_> = lost.iter().map(|(_, it)| it.jid.clone()).collect();
         let (marks, mut living): (Vec<_>, Vec<_>) = marked.into_iter().unzip();
-        let survivor = self.fleet.active().next().context("one survives")?;
+        let survivor = self.fleet.active().next().context("no surviving node")?;
         let (late, _) = self.fleet.go_online_with_retries(survivor, LATE).await?;
         let login = began.elapsed();
         let first_notice = measure_first_notice(&mut living, &lost_jids, began).await?;
@@ -130,7 +130,7 @@ impl NetworkFleet {
         })
     }
 
-    /// Runs a fault during which all sessions survive. If logins are impossible meanwhile, one is tried after its end.
+    /// Runs a fault that all sessions must survive. If the fault prevents logins, the test login happens after healing.
     async fn run_without_losses(&mut self, fault: Fault, duration: Duration) -> Result<Times> {
         let everybody = self.jids();
         let marks: Vec<_> = self.people.iter_mut().map(Person::mark).collect();
@@ -160,7 +160,7 @@ impl NetworkFleet {
         self.fleet.wait_members(self.fleet.size(), HEAL_TIMEOUT).await?;
         let healed = ended.elapsed();
         late.leave().await?;
-        // With a flapping link, a server may be expelled and rejoin with its sessions.
+        // A flapping link may get a node expelled, after which it rejoins with its sessions.
         if !matches!(fault, Fault::Flap(_)) {
             expect_only_lost(&mut self.people, &marks, &[], &everybody).await?;
         }
@@ -171,7 +171,7 @@ impl NetworkFleet {
         })
     }
 
-    /// Runs a fault that ends all sessions.
+    /// Runs a fault that terminates all sessions.
     async fn run_with_total_loss(&mut self, fault: Fault) -> Result<Times> {
         let members = Members::of(&self.fleet)?;
         let victims = fault.begin(&mut self.fleet, members).await?;
@@ -200,12 +200,12 @@ fn is_at(person: &Jid, servers: &[usize]) -> bool {
     servers.iter().any(|server| person.resource() == Some(&name(*server)))
 }
 
-/// Time until the first notice that one of the lost users is unavailable.
+/// Returns the time from `since` to the first unavailable presence from any of `lost`.
 async fn measure_first_notice(people: &mut [Person], lost: &[Jid], since: Instant) -> Result<Duration> {
     let mut first = Duration::MAX;
     for person in people {
         for jid in lost {
-            let what = format!("the loss of {jid}");
+            let what = format!("unavailable presence from {jid}");
             let notice = person.expect(&what, TIMEOUT, is_unavailable(jid)).await?;
             first = first.min(notice.at.saturating_duration_since(since));
         }

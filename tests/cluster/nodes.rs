@@ -3,18 +3,18 @@
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-/// The cluster as one server sees it.
+/// One node's view of the cluster.
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) is_enabled: bool,
     pub(crate) nodes: Vec<NodeView>,
 }
 
-/// A server as another one sees it.
+/// One row of `hearth cluster nodes`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeView {
     pub(crate) name: String,
-    /// Node id. A restarted or expelled server gets a new one.
+    /// The node ID, which changes when the node restarts or is expelled.
     pub(crate) id: String,
     pub(crate) is_member: bool,
     pub(crate) is_senior: bool,
@@ -25,11 +25,11 @@ impl View {
     pub(crate) fn read(status: &str, nodes: &str) -> Result<Self> {
         let status: Value = serde_json::from_str(status).with_context(|| format!("cluster status: {status}"))?;
         let rows: Value = serde_json::from_str(nodes).with_context(|| format!("cluster nodes: {nodes}"))?;
-        let rows = rows.as_array().context("nodes are a list")?;
+        let rows = rows.as_array().context("node list is not an array")?;
         Ok(Self {
             is_enabled: status["enabled"]
                 .as_bool()
-                .context("clustering is enabled or it is not")?,
+                .context("status has no boolean `enabled` field")?,
             nodes: rows.iter().map(NodeView::read).collect::<Result<_>>()?,
         })
     }
@@ -40,7 +40,7 @@ impl View {
         members
     }
 
-    /// Name of the senior, if there is exactly one.
+    /// Returns the leader's name if there is exactly one leader.
     pub(crate) fn senior(&self) -> Option<String> {
         let members = self.members();
         let mut seniors = members.iter().filter(|node| node.is_senior);
@@ -48,7 +48,7 @@ impl View {
         seniors.next().is_none().then(|| senior.name.clone())
     }
 
-    /// Node id of a member.
+    /// Returns the node ID of the member called `name`.
     pub(crate) fn id(&self, name: &str) -> Option<String> {
         let members = self.members();
         let node = members.iter().find(|node| node.name == name)?;
@@ -59,7 +59,7 @@ impl View {
         !self.is_enabled && self.members().is_empty()
     }
 
-    /// True if all servers see the same `count` members and one senior.
+    /// Returns whether all views list the same `count` members and exactly one leader.
     pub(crate) fn agree(views: &[Self], count: usize) -> bool {
         let identities = |view: &Self| -> Vec<(String, String, bool)> {
             let members = view.members();
@@ -73,7 +73,7 @@ impl View {
     }
 }
 
-/// The state in the output of `hearth cluster status`.
+/// Extracts the `state` field from the output of `hearth cluster status`.
 pub(crate) fn state(status: &str) -> Result<String> {
     let status: Value = serde_json::from_str(status).with_context(|| format!("cluster status: {status}"))?;
     let state = status["state"].as_str();
@@ -88,10 +88,10 @@ impl NodeView {
         };
         Ok(Self {
             name: text("name")?,
-            // A number or a text. It is only compared.
+            // Either a number or a string; only used for comparison.
             id: row["id"].to_string(),
-            // `state` is what the server itself reported last. `sessions` is null unless the cluster counts it as a
-            // member.
+            // `state` is self-reported and may be stale, whereas `sessions` is null unless the cluster counts the node
+            // as a member.
             is_member: text("state")? == "member" && !row["sessions"].is_null(),
             is_senior: row["senior"].as_bool().unwrap_or(false),
         })

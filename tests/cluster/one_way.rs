@@ -1,4 +1,4 @@
-//! One server's packets to another are lost, while the other direction works.
+//! Asymmetric partition: packets between two nodes are dropped in one direction only.
 
 use anyhow::Result;
 

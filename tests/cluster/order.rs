@@ -1,4 +1,4 @@
-//! Many messages between users at different servers: all of them arrive, once and in order.
+//! Checks that bulk traffic between users on different nodes is delivered exactly once and in order.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,11 @@ use crate::{
     person::{Mark, Person, all_see_available, body, chat},
 };
 
-/// Number of messages sent at once.
+/// Number of messages per write.
 const BATCH: usize = 50;
-/// Suspension that is too short for the server to be declared dead.
+/// Too short for the node to be declared dead.
 const SHORT_SUSPENSION: Duration = Duration::from_secs(1);
-/// Suspension after which the server is declared dead, and rejoins with its sessions.
+/// Long enough for the node to be declared dead, after which it rejoins with its sessions.
 const LONG_SUSPENSION: Duration = Duration::from_secs(5);
 /// Timeout for all messages on a busy machine.
 const MESSAGES_TIMEOUT: Duration = Duration::from_secs(180);
@@ -25,7 +25,7 @@ const MESSAGES_TIMEOUT: Duration = Duration::from_secs(180);
 async fn messages_between_servers_arrive_once_and_in_order() -> Result<()> {
     let count: usize = from_env("HEARTH_CLUSTER_MESSAGES", 5000)?;
     let fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo", "juliet"]).await?;
-    // No rate limit and no quota: they are not under test here.
+    // Disable the rate limit and the offline quota, which are not under test.
     fleet.run(1, &["property", "set", "c2s.bytes_per_second", "0"])?;
     fleet.run(1, &["property", "set", "offline.policy", "always"])?;
     let mut people = [fleet.go_online(1, "romeo").await?, fleet.go_online(2, "juliet").await?];
@@ -40,10 +40,10 @@ async fn messages_between_servers_arrive_once_and_in_order() -> Result<()> {
     let (mut romeo, mut juliet) = (his.await??, hers.await??);
     let took = began.elapsed();
     println!(
-        "{count} messages each way in {took:.1?}: {:.0} a second",
+        "{count} messages each way in {took:.1?}: {:.0} per second",
         2.0 * count as f64 / took.as_secs_f64()
     );
-    // After one more message each way, all duplicates have arrived too.
+    // One more message in each direction flushes any duplicates still in flight.
     romeo.send_message_to(&mut juliet).await?;
     juliet.send_message_to(&mut romeo).await?;
     expect_all_numbers(&mut romeo, &mut juliet, count)?;
@@ -61,13 +61,13 @@ async fn messages_for_a_server_declared_dead_arrive_when_it_rejoins() -> Result<
     send_to_suspended_server(LONG_SUSPENSION).await
 }
 
-/// Three users at one server send many messages to a user at another server, which is suspended for this long.
+/// Has three users on n1 flood a user on n2 while n2 is paused for `duration`.
 async fn send_to_suspended_server(duration: Duration) -> Result<()> {
     let count: usize = from_env("HEARTH_CLUSTER_MESSAGES", 10_000)?;
     let names = ["juliet", "romeo", "mercutio", "tybalt"];
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &names).await?;
-    // No rate limit and no offline quota, because they are not under test. A long grace period: on a busy machine the
-    // senders' server may take longer to rejoin, and its clients should stay connected.
+    // Disable the rate limit and the offline quota, which are not under test. The long grace period keeps clients
+    // connected if the senders' node is slow to rejoin on a busy machine.
     fleet.run(1, &["property", "set", "c2s.bytes_per_second", "0"])?;
     fleet.run(1, &["property", "set", "offline.policy", "always"])?;
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "120"])?;
@@ -77,6 +77,7 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
     for name in &names[1..] {
         senders.push(fleet.go_online(1, name).await?);
     }
+
     fleet.pause(2)?;
     let began = Instant::now();
     let talking: Vec<_> = senders
@@ -85,21 +86,22 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
         .collect();
     tokio::time::sleep(duration).await;
     fleet.resume(2)?;
+
     let mut senders = Vec::new();
     for sender in talking {
         senders.push(sender.await?);
     }
     for sender in &mut senders {
-        ensure!(!sender.has_ended(), "the session of {} was ended", sender.jid);
+        ensure!(!sender.has_ended(), "{} was disconnected", sender.jid);
         expect_last_number(&mut juliet, &sender.jid, count).await?;
         sender.send_message_to(&mut juliet).await?;
         expect_all_numbers(&mut juliet, sender, count)?;
     }
-    println!("{count} messages of each of three took {:.1?}", began.elapsed());
+    println!("{count} messages from each of three senders took {:.1?}", began.elapsed());
     fleet.finish()
 }
 
-/// Checks that all numbers of this sender arrived once and in order, and that the sender got no error.
+/// Asserts that all numbered messages from `sender` arrived exactly once and in order.
 fn expect_all_numbers(person: &mut Person, sender: &mut Person, count: usize) -> Result<()> {
     let error = sender.since(Mark::START).find(|it| it.get("type") == Some("error"));
     let error = error.map(Element::to_xml);
@@ -109,8 +111,8 @@ fn expect_all_numbers(person: &mut Person, sender: &mut Person, count: usize) ->
     let differs = (0..count).position(|number| numbers.get(number) != Some(&format!("number {number}")));
     ensure!(
         numbers.len() == count && differs.is_none(),
-        "{} received {} of {count} messages of {}; the first that differs is number {differs:?}, followed by {:?}; \
-         first error to the sender: {error:?}",
+        "{} received {} of {count} messages from {}; first mismatch at {differs:?}: {:?}; first error returned to \
+         the sender: {error:?}",
         person.jid,
         numbers.len(),
         sender.jid,
@@ -119,14 +121,14 @@ fn expect_all_numbers(person: &mut Person, sender: &mut Person, count: usize) ->
     Ok(())
 }
 
-/// Sends all numbers to the other user, and waits for the other's last one.
+/// Sends `count` numbered messages to `other` and waits for the last one in the opposite direction.
 async fn exchange_numbers(person: Person, other: Jid, count: usize) -> Result<Person> {
     let mut person = send_numbers(person, other.clone(), count).await;
     expect_last_number(&mut person, &other, count).await?;
     Ok(person)
 }
 
-/// Waits for the last number of this sender.
+/// Waits for the last numbered message from `sender`.
 async fn expect_last_number(person: &mut Person, sender: &Jid, count: usize) -> Result<()> {
     let last = format!("number {}", count - 1);
     let is_last = |it: &Element| it.get("from") == Some(sender.as_str()) && body(it).as_deref() == Some(&last);

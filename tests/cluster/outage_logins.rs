@@ -1,4 +1,4 @@
-//! Accounts that were online lately can log in while the database is away, unless they may have been changed.
+//! Recently active accounts can log in from the cache during a database outage, unless the cache may be stale.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{
     tokens,
 };
 
-/// Time in which every server has read the last changes.
+/// Long enough for every node to have polled the latest changes.
 const POLL_TIME: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +50,7 @@ async fn a_server_that_has_lost_the_database_first_does_not_trust_its_memory() -
     fleet.go_online_with_retries(2, "romeo").await?;
     for server in [1, 2] {
         let login = Person::log_in(fleet.address(server)?, "tybalt", "phone").await;
-        ensure!(login.is_err(), "a locked account has logged in at n{server}");
+        ensure!(login.is_err(), "a locked account logged in on n{server}");
     }
     fleet.finish()
 }
@@ -125,10 +125,10 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     for name in lately {
         fleet.go_online(1, name).await?.leave().await?;
     }
-    // The first server remembers only the older token.
+    // n1 caches only the older token.
     tokens::request(fleet.address(1)?, "romeo").await?;
     let token = tokens::request(fleet.address(2)?, "romeo").await?;
-    // The command of a server that does not run changes the database directly, and tells nobody.
+    // On a stopped node, the command writes directly to the database without notifying any peer.
     fleet.run(4, &["account", "lock", "paris@localhost"])?;
     tokio::time::sleep(POLL_TIME).await;
     fleet.run(2, &["account", "lock", "tybalt@localhost"])?;
@@ -138,8 +138,8 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     let (juliet, elsewhere) = fleet
         .go_online_with_retries(2, "juliet")
         .await
-        .context("at another server")?;
-    println!("the first login took {first:.1?}, one at another server {elsewhere:.1?}");
+        .context("login on another node")?;
+    println!("first login took {first:.1?}, login on another node took {elsewhere:.1?}");
     let mut people = [romeo, juliet];
     expect_contact(&mut people[0], "juliet@localhost").await?;
     expect_contact(&mut people[1], "romeo@localhost").await?;
@@ -148,22 +148,22 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     for (server, name) in [(1, "tybalt"), (3, "tybalt"), (1, "paris"), (1, "nurse")] {
         ensure!(
             fleet.go_online(server, name).await.is_err(),
-            "{name} has logged in at n{server}"
+            "{name} unexpectedly logged in on n{server}"
         );
     }
-    // A load balancer has to let these people through.
+    // The node must stay ready so that load balancers keep routing these users to it.
     block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
 
-    // A silent server may still reach the database, and change a password.
+    // An unresponsive peer might still reach the database and change a password.
     fleet.pause(3)?;
     let login = Person::log_in(fleet.address(1)?, "romeo", "laptop").await;
-    let refusal = login.err().context("a login has worked while a server was silent")?;
+    let refusal = login.err().context("login succeeded while a peer was unresponsive")?;
     ensure!(refusal.to_string().contains("temporary-auth-failure"), "{refusal}");
-    // A server that dies may take the news of a change with it.
+    // A peer that crashes may have committed a change without announcing it.
     fleet.kill(3);
     let began = tokio::time::Instant::now();
     while Person::go_online(fleet.address(1)?, "romeo", "tablet").await.is_ok() {
-        ensure!(began.elapsed() < TIMEOUT, "logins go on after the loss of a server");
+        ensure!(began.elapsed() < TIMEOUT, "logins still succeed after a peer crashed");
     }
     block_in_place(|| until_readiness(fleet.server(1)?, 503, "not ready"))?;
 

@@ -17,9 +17,9 @@ use crate::{
 
 /// Interval between two rounds of messages.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
-/// Maximum time from the end of the partition until all are members again. Usually it takes a fraction of this.
+/// Maximum time for all nodes to rejoin after the partition heals. It usually takes far less.
 const HEAL_MAX: Duration = Duration::from_secs(10);
-/// Time for which the fenced side is watched.
+/// Time spent checking that the fenced side stays silent.
 const WATCH: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,14 +71,14 @@ async fn partition_and_heal(count: usize, smaller_side: &[Side]) -> Result<()> {
         fleet.exclude(*fenced_server);
     }
     let fenced = began.elapsed();
-    let survivor = fleet.active().next().context("one half goes on")?;
+    let survivor = fleet.active().next().context("no surviving node")?;
     let (late, login) = fleet.go_online_with_retries(survivor, LATE).await?;
     while fleet
         .wait_members(count - fenced_side.len(), Duration::ZERO)
         .await
         .is_err()
     {
-        ensure!(began.elapsed() < TIMEOUT, "the rest does not agree");
+        ensure!(began.elapsed() < TIMEOUT, "membership did not converge on the surviving side");
         all_send(&mut clients).await;
     }
     let agreed = began.elapsed();
@@ -95,7 +95,7 @@ async fn partition_and_heal(count: usize, smaller_side: &[Side]) -> Result<()> {
         rounds += 1;
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
-    // A user of the fenced side logs in at the other side with the same full JID.
+    // A user from the fenced side logs in on the surviving side with the same full JID.
     let fenced_server = fenced_side[0];
     let (resource, who) = (name(fenced_server), NAMES[fenced_server - 1]);
     let address = fleet.address(survivor)?;
@@ -124,9 +124,9 @@ async fn partition_and_heal(count: usize, smaller_side: &[Side]) -> Result<()> {
     fleet.wait_members(count, HEAL_MAX).await?;
     let whole = healed.elapsed();
     println!(
-        "{count} servers break into {} and {}: no member any more after {fenced:.1?}, the rest agrees after {agreed:.1?}, a \
-         login there took {login:.1?}, taking over a full JID {rebound:.1?}; {rounds} rounds of letters reached nobody; \
-         healed, all are members after {whole:.1?}",
+        "{count} nodes split {}/{}: fenced after {fenced:.1?}, survivors converged after {agreed:.1?}, login took \
+         {login:.1?}, rebinding a full JID took {rebound:.1?}; fenced side stayed silent for {rounds} message \
+         rounds; all nodes rejoined {whole:.1?} after healing",
         count - smaller.len(),
         smaller.len()
     );
@@ -135,7 +135,7 @@ async fn partition_and_heal(count: usize, smaller_side: &[Side]) -> Result<()> {
     }
     wait_until_only_session(&fleet, returned.person.jid.as_str(), survivor).await?;
 
-    // Users of the fenced side log in again, unless their connection survived.
+    // Users on the fenced side log in again unless their connection survived.
     let mut deliveries = Deliveries::default();
     let mut people = Vec::new();
     for (index, mut client) in clients.into_iter().enumerate() {
@@ -160,11 +160,11 @@ async fn partition_and_heal(count: usize, smaller_side: &[Side]) -> Result<()> {
     }
     late.leave().await?;
     let (acknowledged, duplicates) = deliveries.verify(&fleet, survivor).await?;
-    println!("{acknowledged} acknowledged messages arrived; {duplicates} arrived twice");
+    println!("{acknowledged} acknowledged messages delivered, {duplicates} duplicates");
     fleet.finish()
 }
 
-/// Waits until one side is fenced. Returns its servers. Users send messages meanwhile.
+/// Keeps the clients sending until one side is fenced, and returns that side's nodes.
 async fn fenced_side(fleet: &Fleet, half: &[usize], clients: &mut [AckClient]) -> Result<Vec<usize>> {
     let all: Vec<_> = fleet.active().collect();
     let other: Vec<_> = all.iter().copied().filter(|it| !half.contains(it)).collect();
@@ -193,7 +193,7 @@ async fn all_send(clients: &mut [AckClient]) {
     }
 }
 
-/// A closing stream may still get a stream error.
+/// Matches a stream error, which even a fenced node may send when it closes a stream.
 fn is_stream_error(element: &Element) -> bool {
     element.is("error", protocol::ns::STREAM)
 }

@@ -1,4 +1,4 @@
-//! A server is suspended (SIGSTOP) and later continues.
+//! A node is paused (SIGSTOP) long enough to be declared dead, and then resumed.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ async fn suspend_and_continue(is_senior: bool) -> Result<()> {
     let suspended = if is_senior { fleet.senior()? } else { fleet.junior()? };
     let others: Vec<_> = fleet.active().filter(|it| *it != suspended).collect();
     let [one, other] = others[..] else {
-        unreachable!("three servers less one")
+        unreachable!("a three-node cluster has two other nodes")
     };
     let id = fleet.view(suspended)?.id(&name(suspended));
     let pid = fleet.server(suspended)?.id();
@@ -56,7 +56,7 @@ async fn suspend_and_continue(is_senior: bool) -> Result<()> {
     let (mut benvolio, login) = fleet.go_online_with_retries(other, "benvolio").await?;
     let mut chat = all_exchange_messages(&mut living).await?;
     let missed = wait_until_all_unavailable(&mut living, &lost, stopped).await?;
-    // Her client logs in at another server with the same full JID.
+    // The nurse logs in on another node with the same full JID.
     let began = Instant::now();
     let address = fleet.address(one)?;
     let mut returned = loop {
@@ -77,15 +77,15 @@ async fn suspend_and_continue(is_senior: bool) -> Result<()> {
         for jid in &lost {
             ensure!(
                 person.count_unavailable(*mark, jid) == 1,
-                "{} was told of {jid} otherwise than once",
+                "{} did not receive exactly one unavailable presence from {jid}",
                 person.jid
             );
         }
     }
     println!(
-        "silent {} of 3: its users are unavailable after {missed:.1?}; meanwhile a login took {login:.1?}, a message {chat:.1?} \
-         at most, taking over a full JID {rebound:.1?}",
-        if is_senior { "senior" } else { "junior" }
+        "3 nodes, {} paused: its users went unavailable after {missed:.1?}; meanwhile login took {login:.1?}, max \
+         message latency {chat:.1?}, rebinding a full JID took {rebound:.1?}",
+        if is_senior { "leader" } else { "follower" }
     );
 
     let woken = Instant::now();
@@ -94,21 +94,21 @@ async fn suspend_and_continue(is_senior: bool) -> Result<()> {
     let closed = woken.elapsed();
     fleet.wait_members(3, TIMEOUT).await?;
     println!(
-        "awake: the old stream is closed after {closed:.1?} ({end}), a member again after {:.1?}",
+        "resumed: old stream closed after {closed:.1?} ({end}), node rejoined after {:.1?}",
         woken.elapsed()
     );
-    ensure!(fleet.server(suspended)?.id() == pid, "it was restarted");
+    ensure!(fleet.server(suspended)?.id() == pid, "the node was restarted");
     let new_id = fleet.view(suspended)?.id(&name(suspended));
     ensure!(
         new_id.is_some() && new_id != id,
-        "it has still the id {id:?}: a node that was declared dead must rejoin with a new one"
+        "node ID is still {id:?}, but a node that was declared dead must rejoin with a new one"
     );
 
-    // Of two sessions with the same full JID, the newer one stays and gets the messages.
+    // When two sessions have the same full JID, the newer one wins and receives the messages.
     returned.expect_connected().await?;
     living[1].send_message_to(&mut returned).await?;
     let received: Vec<_> = nurse.since(before).filter_map(body).collect();
-    ensure!(received.is_empty(), "the old stream still heard {received:?}");
+    ensure!(received.is_empty(), "the old stream still received {received:?}");
     let mut owners = Vec::new();
     for number in fleet.active() {
         let sessions = fleet.sessions(number)?;
@@ -121,12 +121,12 @@ async fn suspend_and_continue(is_senior: bool) -> Result<()> {
         let times = person.count_unavailable(*mark, &lost[0]);
         ensure!(
             times == 1,
-            "the end of her old stream looks like her own to {}",
+            "closing the old stream sent a spurious unavailable presence to {}",
             person.jid
         );
     }
 
-    // Clients of the suspended server were disconnected or are still connected. In both cases they become available.
+    // The paused node's clients may or may not have been disconnected. Either way, they must end up available.
     if tybalt.has_ended() || tybalt.expect_connected().await.is_err() {
         tybalt = fleet.go_online_with_retries(suspended, "tybalt").await?.0;
     }

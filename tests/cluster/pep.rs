@@ -15,7 +15,7 @@ use crate::{
 };
 
 const NICK: &str = "http://jabber.org/protocol/nick";
-/// How long a late notification may take after the cluster has recovered.
+/// Time allowed for a late notification after the cluster has recovered.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Pins a defect listed in `crates/dev/sim/README.md`. Once it is fixed, expect the notification instead.
@@ -54,7 +54,7 @@ async fn known_defect_a_partitioned_node_loses_pep_notifications() -> Result<()>
     fleet.finish()
 }
 
-/// Advertises `+notify` and answers the server's capabilities query.
+/// Advertises `+notify` and responds to the server's capabilities query.
 async fn follow_nicknames(person: &mut Person) -> Result<()> {
     let info = Info {
         identities: vec![Identity::new("client", "pc", "Test")],

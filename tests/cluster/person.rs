@@ -1,5 +1,5 @@
-//! A user's client over direct TLS. A separate task reads the connection, so that everything received has an exact
-//! time.
+//! An XMPP test client over direct TLS. A background task reads the connection, so every element is timestamped on
+//! arrival.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -21,15 +21,16 @@ use crate::TIMEOUT;
 
 /// Password of all accounts.
 pub(crate) const PASSWORD: &str = "star-crossed";
-/// Number of unsent batches that the client's task may queue.
+/// Capacity of the outgoing queue, in writes.
 const BATCHES: usize = 16;
 
-/// A client with a bound resource.
+/// A logged-in user with a bound resource and a history of everything received.
 pub(crate) struct Person {
     pub(crate) jid: Jid,
     outgoing: mpsc::Sender<String>,
     incoming: mpsc::UnboundedReceiver<Received>,
     history: Vec<Received>,
+    /// Set once the stream has closed: the stream error, or a note that there was none.
     end: Option<String>,
 }
 
@@ -37,8 +38,9 @@ pub(crate) struct Person {
 #[derive(Debug, Clone)]
 pub(crate) struct Received {
     pub(crate) at: Instant,
-    /// None: the end of the stream.
+    /// `None` marks the end of the stream.
     pub(crate) element: Option<Element>,
+    /// Whether an expectation has already consumed this entry.
     is_read: bool,
 }
 
@@ -57,23 +59,23 @@ impl Person {
         let who = format!("{name}@{DOMAIN}/{resource}");
         let account = format!("{name}@{DOMAIN}").parse::<Jid>()?;
         let resource = resource.to_owned();
-        // testkit's client panics on errors. In a task of its own, a panic becomes an error.
+        // The testkit client panics on failure. Running it in a separate task turns the panic into an error.
         let login = tokio::spawn(async move {
             let unbound = Connect::DirectTls(address).log_in(&account, PASSWORD).await?;
             unbound.bind(&resource).await
         });
-        let bound = login.await.map_err(|error| anyhow!("{who} cannot log in: {error}"))?;
-        let client = bound.map_err(|refusal| anyhow!("{who} is refused: {}", refusal.to_xml()))?;
+        let bound = login.await.map_err(|error| anyhow!("failed to log in as {who}: {error}"))?;
+        let client = bound.map_err(|refusal| anyhow!("login as {who} was rejected: {}", refusal.to_xml()))?;
         Ok(Self::over(client.jid, client.wire))
     }
 
-    /// Logs in on the connection of a web client, and binds a resource.
+    /// Logs in over a BOSH or WebSocket connection and binds a resource.
     pub(crate) async fn log_in_by_web(
         connecting: impl Future<Output = Wire> + Send + 'static,
         name: &str,
     ) -> Result<Self> {
         let account = format!("{name}@{DOMAIN}").parse::<Jid>()?;
-        // testkit's client panics on errors. In a task of its own, a panic becomes an error.
+        // The testkit client panics on failure. Running it in a separate task turns the panic into an error.
         let login = tokio::spawn(async move {
             let mut wire = connecting.await;
             wire.open(DOMAIN).await;
@@ -81,11 +83,11 @@ impl Person {
         });
         let client = login
             .await?
-            .map_err(|refusal| anyhow!("{name} is refused: {}", refusal.to_xml()))?;
+            .map_err(|refusal| anyhow!("login as {name} was rejected: {}", refusal.to_xml()))?;
         Ok(Self::over(client.jid, client.wire))
     }
 
-    /// Takes over a connection with a bound resource.
+    /// Wraps a connection that already has a bound resource.
     pub(crate) fn over(jid: Jid, wire: Wire) -> Self {
         let (outgoing, batches) = mpsc::channel(BATCHES);
         let (received, incoming) = mpsc::unbounded_channel();
@@ -114,17 +116,17 @@ impl Person {
         let answer = |it: &Element| it.name == "iq" && it.get("id") == Some(&id);
         self.expect("the roster", TIMEOUT, answer).await?;
         let own = self.jid.clone();
-        self.expect("the own presence", TIMEOUT, is_available(&own)).await?;
+        self.expect("self-presence", TIMEOUT, is_available(&own)).await?;
         Ok(self)
     }
 
     /// Sends raw XML.
     pub(crate) async fn send(&mut self, xml: impl Into<String>) {
-        // If the stream has ended, the next call that reads reports it.
+        // A closed stream is reported by the next read.
         let _ = self.outgoing.send(xml.into()).await;
     }
 
-    /// Waits for the first unread element that matches, received already or still to come, and marks it as read.
+    /// Returns the first matching unread element, waiting for one if necessary, and marks it as read.
     pub(crate) async fn expect(
         &mut self,
         what: &str,
@@ -145,17 +147,17 @@ impl Person {
                     self.recent()
                 );
             };
-            let received = received.context("the client's task reports the end of the stream")?;
+            let received = received.context("client task exited without reporting the end of the stream")?;
             let matched = is_match(&received);
             self.record(received);
             index = matched.then(|| self.history.len() - 1);
         }
-        let received = &mut self.history[index.expect("the loop ends with it")];
+        let received = &mut self.history[index.expect("the loop exits only on a match")];
         received.is_read = true;
         Ok(received.clone())
     }
 
-    /// Waits for unavailable presence of each of these sessions. Returns the time of the last one.
+    /// Waits for unavailable presence from each session in `lost` and returns the latest arrival time.
     async fn expect_all_unavailable(&mut self, lost: &[Jid]) -> Result<Option<Instant>> {
         let mut missing: HashSet<_> = lost.iter().map(Jid::to_string).collect();
         let deadline = tokio::time::Instant::now() + TIMEOUT;
@@ -165,7 +167,7 @@ impl Person {
                 ensure!(self.end.is_none(), "{} was disconnected: {:?}", self.jid, self.end);
                 let Ok(Some(received)) = tokio::time::timeout_at(deadline, self.incoming.recv()).await else {
                     bail!(
-                        "{} did not receive the loss of {missing:?}; {}",
+                        "{} did not receive unavailable presence from {missing:?}; {}",
                         self.jid,
                         self.recent()
                     );
@@ -183,7 +185,7 @@ impl Person {
         Ok(last)
     }
 
-    /// Waits until the latest presence of a session is available.
+    /// Waits until the most recent presence from `other` shows it as available.
     pub(crate) async fn wait_until_available(&mut self, other: &Jid) -> Result<()> {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
@@ -195,7 +197,7 @@ impl Person {
             ensure!(self.end.is_none(), "{} was disconnected: {:?}", self.jid, self.end);
             let Ok(Some(received)) = tokio::time::timeout_at(deadline, self.incoming.recv()).await else {
                 bail!(
-                    "{} did not receive available presence of {other}; {}",
+                    "{} did not receive available presence from {other}; {}",
                     self.jid,
                     self.recent()
                 );
@@ -204,7 +206,7 @@ impl Person {
         }
     }
 
-    /// Waits for the end of the stream. Returns the stream error, if any.
+    /// Waits for the stream to close and returns the reason.
     pub(crate) async fn expect_end(&mut self, within: Duration) -> Result<String> {
         let deadline = tokio::time::Instant::now() + within;
         loop {
@@ -218,7 +220,7 @@ impl Person {
         }
     }
 
-    /// Sends a ping and waits for the response. Everything that the server sent before has been received by then.
+    /// Pings the server and waits for the response, which also flushes everything the server sent earlier.
     pub(crate) async fn expect_connected(&mut self) -> Result<()> {
         let id = unique();
         self.send(format!(
@@ -226,11 +228,11 @@ impl Person {
         ))
         .await;
         let answer = |it: &Element| it.name == "iq" && it.get("id") == Some(&id);
-        self.expect("the answer to a ping", TIMEOUT, answer).await?;
+        self.expect("the ping response", TIMEOUT, answer).await?;
         Ok(())
     }
 
-    /// True if the end of the stream has been received.
+    /// Moves pending elements into the history and returns whether the stream has closed.
     pub(crate) fn has_ended(&mut self) -> bool {
         while let Ok(received) = self.incoming.try_recv() {
             self.record(received);
@@ -238,8 +240,8 @@ impl Person {
         self.end.is_some()
     }
 
-    /// Sends a message to another user and waits until it arrives. Returns how long that took. Earlier messages from
-    /// this user's node have arrived by then, too.
+    /// Sends a message to `other`, waits for its delivery and returns the latency. All earlier messages from this
+    /// user's node will have arrived by then.
     pub(crate) async fn send_message_to(&mut self, other: &mut Self) -> Result<Duration> {
         let body = unique();
         let began = Instant::now();
@@ -260,13 +262,13 @@ impl Person {
         }
     }
 
-    /// The current end of the history.
+    /// Returns a mark at the current end of the history.
     pub(crate) fn mark(&mut self) -> Mark {
         self.has_ended();
         Mark(self.history.len())
     }
 
-    /// Elements received since the mark, read or not.
+    /// Returns all elements received since `mark`, whether read or not.
     pub(crate) fn since(&mut self, mark: Mark) -> impl Iterator<Item = &Element> {
         self.has_ended();
         self.history[mark.0..]
@@ -282,28 +284,29 @@ impl Person {
         ))
         .await;
         let answer = self
-            .expect("an answer", TIMEOUT, |it| it.get("id") == Some(&id))
+            .expect("the block response", TIMEOUT, |it| it.get("id") == Some(&id))
             .await?;
         let kind = answer.element.as_ref().and_then(|it| it.get("type"));
-        ensure!(kind == Some("result"), "{} cannot block {name}", self.jid);
+        ensure!(kind == Some("result"), "{} failed to block {name}", self.jid);
         Ok(())
     }
 
-    /// Sends a message to a user who has blocked this one, and waits for the error.
+    /// Sends a message to a user who has blocked this one and waits for the bounce.
     pub(crate) async fn expect_refusal_by(&mut self, other: &Self) -> Result<()> {
         self.send(chat(&other.jid, &unique())).await;
         let from = other.jid.to_string();
         let is_refusal = |it: &Element| it.get("type") == Some("error") && it.get("from") == Some(&from);
-        self.expect("a refusal", TIMEOUT, is_refusal).await?;
+        self.expect("a bounce", TIMEOUT, is_refusal).await?;
         Ok(())
     }
 
-    /// Number of unavailable presences of this session received since the mark.
+    /// Counts the unavailable presences received from a session since `mark`.
     pub(crate) fn count_unavailable(&mut self, mark: Mark, of: &Jid) -> usize {
         self.since(mark).filter(|it| is_unavailable(of)(it)).count()
     }
 
-    /// Checks that unavailable presence of exactly the lost sessions was received since the mark, once each.
+    /// Asserts that, since `mark`, each session in `lost` went unavailable exactly once and no other session in `all`
+    /// did.
     pub(crate) fn expect_lost_once(&mut self, mark: Mark, lost: &[Jid], all: &[Jid]) -> Result<()> {
         let lost: HashSet<_> = lost.iter().collect();
         let mut counts = HashMap::<_, usize>::new();
@@ -315,14 +318,14 @@ impl Person {
             let expected = usize::from(lost.contains(jid));
             ensure!(
                 times == expected,
-                "{} received {times} unavailable presences of {jid} instead of {expected}",
+                "{} received {times} unavailable presences from {jid}, expected {expected}",
                 self.jid
             );
         }
         Ok(())
     }
 
-    /// Closes the stream and waits for its end.
+    /// Closes the stream and waits for the server to close its side.
     pub(crate) async fn leave(mut self) -> Result<()> {
         self.send("</stream:stream>").await;
         self.expect_end(TIMEOUT).await?;
@@ -349,8 +352,8 @@ impl Person {
     }
 }
 
-/// The client's task: writes queued batches, forwards received elements, and answers requests for acknowledgements
-/// (XEP-0198). Ends with the stream or when the client is dropped.
+/// Drives the connection: writes queued XML, forwards received elements and responds to ack requests (XEP-0198). Exits
+/// when the stream closes or the client is dropped.
 async fn run_client(mut wire: Wire, mut batches: mpsc::Receiver<String>, received: mpsc::UnboundedSender<Received>) {
     let mut count = 0_u32;
     loop {
@@ -390,17 +393,17 @@ async fn run_client(mut wire: Wire, mut batches: mpsc::Receiver<String>, receive
     }
 }
 
-/// A chat message.
+/// Builds a one-to-one chat message.
 pub(crate) fn chat(to: &Jid, body: &str) -> String {
     format!("<message to='{to}' type='chat'><body>{body}</body></message>")
 }
 
-/// A message to everybody in a chat room.
+/// Builds a message to all occupants of a room.
 pub(crate) fn groupchat(room: &Jid, body: &str) -> String {
     format!("<message to='{room}' type='groupchat'><body>{body}</body></message>")
 }
 
-/// Body of a message. None for a returned message.
+/// Returns the body of a message, or `None` for bounces and other stanzas.
 pub(crate) fn body(stanza: &Element) -> Option<String> {
     if stanza.name != "message" || stanza.get("type") == Some("error") {
         return None;
@@ -408,25 +411,25 @@ pub(crate) fn body(stanza: &Element) -> Option<String> {
     stanza.find("body", ns::CLIENT).map(Element::own_text)
 }
 
-/// Matches available presence of this session.
+/// Matches available presence from `jid`.
 pub(crate) fn is_available(jid: &Jid) -> impl Fn(&Element) -> bool {
     let from = jid.to_string();
     move |it| it.name == "presence" && it.get("type").is_none() && it.get("from") == Some(&from)
 }
 
-/// Matches unavailable presence of this session.
+/// Matches unavailable presence from `jid`.
 pub(crate) fn is_unavailable(jid: &Jid) -> impl Fn(&Element) -> bool {
     let from = jid.to_string();
     move |it| it.name == "presence" && it.get("type") == Some("unavailable") && it.get("from") == Some(&from)
 }
 
-/// Sender of unavailable presence.
+/// Returns the sender if `stanza` is unavailable presence.
 fn leaving(stanza: &Element) -> Option<&str> {
     let is_leaving = stanza.name == "presence" && stanza.get("type") == Some("unavailable");
     is_leaving.then(|| stanza.get("from")).flatten()
 }
 
-/// Subscribes all of these users to each other. They log in at one server for that, and log out again.
+/// Creates mutual presence subscriptions between all the given users, logging them in to one node temporarily.
 pub(crate) async fn make_contacts(address: SocketAddr, names: &[&str]) -> Result<()> {
     let mut people = Vec::new();
     for name in names {
@@ -438,12 +441,12 @@ pub(crate) async fn make_contacts(address: SocketAddr, names: &[&str]) -> Result
             let request = format!("<presence to='{to}' type='subscribe'/>");
             people[asking].send(request).await;
             people[asked]
-                .expect("a request", TIMEOUT, is_presence("subscribe", &from))
+                .expect("the subscription request", TIMEOUT, is_presence("subscribe", &from))
                 .await?;
             let answer = format!("<presence to='{from}' type='subscribed'/>");
             people[asked].send(answer).await;
             people[asking]
-                .expect("the answer", TIMEOUT, is_presence("subscribed", &to))
+                .expect("the subscription approval", TIMEOUT, is_presence("subscribed", &to))
                 .await?;
         }
     }
@@ -458,21 +461,21 @@ fn is_presence(kind: &'static str, from: &Jid) -> impl Fn(&Element) -> bool {
     move |it| it.name == "presence" && it.get("type") == Some(kind) && it.get("from") == Some(&from)
 }
 
-/// Everybody sends a message to everybody else. Returns the longest time that one took.
+/// Sends a message from every user to every other and returns the highest latency.
 pub(crate) async fn all_exchange_messages(people: &mut [Person]) -> Result<Duration> {
     let mut longest = Duration::ZERO;
     for speaking in 0..people.len() {
         for listening in (0..people.len()).filter(|it| *it != speaking) {
             let [one, other] = people
                 .get_disjoint_mut([speaking, listening])
-                .context("the indices differ")?;
+                .context("indices must be distinct")?;
             longest = longest.max(one.send_message_to(other).await?);
         }
     }
     Ok(longest)
 }
 
-/// Waits until everybody has received available presence of these sessions, except their own.
+/// Waits until every user has received available presence from each of `others`, excluding their own session.
 pub(crate) async fn all_see_available(people: &mut [Person], others: &[Jid]) -> Result<()> {
     for person in people {
         let own = person.jid.clone();
@@ -483,8 +486,8 @@ pub(crate) async fn all_see_available(people: &mut [Person], others: &[Jid]) -> 
     Ok(())
 }
 
-/// Waits until everybody has received unavailable presence of these sessions. Returns the time from `since` to the last
-/// one.
+/// Waits until every user has received unavailable presence from each of `lost`. Returns the time from `since` to the
+/// last arrival.
 pub(crate) async fn wait_until_all_unavailable(
     people: &mut [Person],
     lost: &[Jid],
@@ -498,8 +501,8 @@ pub(crate) async fn wait_until_all_unavailable(
     Ok(longest)
 }
 
-/// Checks that everybody is connected, and got unavailable presence of exactly the lost sessions, once each, since the
-/// marks.
+/// Asserts that every user is still connected and, since their mark, has seen only the `lost` sessions go unavailable,
+/// once each.
 pub(crate) async fn expect_only_lost(people: &mut [Person], marks: &[Mark], lost: &[Jid], all: &[Jid]) -> Result<()> {
     for (person, mark) in people.iter_mut().zip(marks) {
         person.expect_connected().await?;
@@ -508,7 +511,7 @@ pub(crate) async fn expect_only_lost(people: &mut [Person], marks: &[Mark], lost
     Ok(())
 }
 
-/// A text that no other message has.
+/// Returns a string that is unique within this process.
 pub(crate) fn unique() -> String {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
     format!("u{}", COUNTER.fetch_add(1, Ordering::Relaxed))

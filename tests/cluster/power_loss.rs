@@ -1,4 +1,4 @@
-//! Power loss of a machine: it stops answering from one moment to the next, without closing or resetting connections.
+//! Power loss: a machine abruptly stops responding without closing or resetting its connections.
 
 use anyhow::Result;
 

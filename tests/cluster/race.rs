@@ -1,4 +1,4 @@
-//! Many clients at three servers bind the same full JID at the same moment.
+//! Many clients on three nodes race to bind the same full JID.
 
 use std::{
     sync::Arc,
@@ -25,7 +25,6 @@ use crate::{
     person::{PASSWORD, Person, body, chat, unique},
 };
 
-/// Number of concurrent logins.
 const CONCURRENT_LOGINS: usize = 16;
 /// Timeout for the reply to a bind.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -41,7 +40,7 @@ enum Outcome {
 async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
     let binds: usize = from_env("HEARTH_CLUSTER_BINDS", 200)?;
     let fleet = Fleet::start_cluster(Kind::Postgres, 3, &["juliet", "romeo"]).await?;
-    // A long login timeout: the first clients must wait for the last one.
+    // Raise the login timeout, because the first clients wait at the barrier for the last.
     fleet.run(1, &["property", "set", "c2s.negotiation_secs", "300"])?;
     let full: Jid = format!("juliet@{DOMAIN}/balcony").parse()?;
     let (places, barrier) = (
@@ -62,6 +61,7 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
             anyhow::Ok(bind(wire).await)
         });
     }
+
     let began = Instant::now();
     let mut bound = Vec::new();
     let (mut refused, mut closed) = (Vec::new(), 0);
@@ -73,7 +73,7 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
         }
     }
     println!(
-        "{binds} binds in {:.1?}: {} bound, {} refused, {closed} closed",
+        "{binds} binds in {:.1?}: {} bound, {} rejected, {closed} closed",
         began.elapsed(),
         bound.len(),
         refused.len()
@@ -81,7 +81,7 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
     let unexpected = refused
         .iter()
         .find(|it| !["conflict", "resource-constraint"].contains(&it.as_str()));
-    ensure!(unexpected.is_none(), "refused for another reason: {unexpected:?}");
+    ensure!(unexpected.is_none(), "unexpected bind error: {unexpected:?}");
 
     let began = Instant::now();
     let owner = loop {
@@ -101,20 +101,20 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
         }
         ensure!(
             began.elapsed() < TIMEOUT,
-            "{open} clients are connected, and {full} is at {owners:?}"
+            "{open} clients are connected and {full} is owned by {owners:?}"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
-    println!("one remains, at n{owner}, after {:.1?}", began.elapsed());
+    println!("one session remains on n{owner} after {:.1?}", began.elapsed());
 
     let mut juliet = bound.into_iter().find_map(|mut it| (!it.has_ended()).then_some(it));
-    let juliet = juliet.as_mut().context("one is open")?;
+    let juliet = juliet.as_mut().context("no stream is open")?;
     for number in fleet.active() {
         let mut romeo = fleet.go_online(number, "romeo").await?;
         let text = unique();
         romeo.send(chat(&full, &text)).await;
         let matches = |it: &protocol::Element| body(it).as_deref() == Some(&text);
-        juliet.expect("his message", TIMEOUT, matches).await?;
+        juliet.expect("romeo's message", TIMEOUT, matches).await?;
         romeo.leave().await?;
     }
     fleet.finish()
@@ -134,7 +134,7 @@ async fn bind(mut wire: Wire) -> Outcome {
             Ok(WireEvent::Element(element)) if !element.is("error", ns::STREAM) => {}
             Ok(WireEvent::Open(_) | WireEvent::ErrorWithoutId) => {}
             Ok(_) => return Outcome::Closed,
-            Err(_) => return Outcome::Refused(format!("no answer within {REPLY_TIMEOUT:?}")),
+            Err(_) => return Outcome::Refused(format!("no response within {REPLY_TIMEOUT:?}")),
         }
     };
     let Some(error) = answer.find("error", ns::CLIENT) else {

@@ -1,4 +1,4 @@
-//! A connection breaks, and the client resumes the stream at another server.
+//! Stream resumption (XEP-0198) on a different node after the connection drops.
 
 use std::{
     net::SocketAddr,
@@ -21,11 +21,10 @@ use crate::{
     person::{PASSWORD, Person, chat},
 };
 
-/// Number of messages sent while he moves between servers.
+/// Number of messages sent while Romeo hops between nodes.
 const COUNT: u32 = 350;
-/// Number of moves.
+/// Number of times Romeo resumes on the other node.
 const HOPS: usize = 6;
-/// Interval between two messages.
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,7 +35,7 @@ async fn a_stream_is_resumed_at_another_server_without_a_visible_interruption() 
     let his = romeo.jid.clone();
     juliet.wait_until_available(&his).await?;
     let mark = juliet.mark();
-    // Without resumption and acknowledgements of her own: only his stream is under test.
+    // Juliet requests neither resumption nor acks, since only Romeo's stream is under test.
     juliet.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
 
     let sending = tokio::spawn(send_numbers(juliet, his.clone()));
@@ -44,10 +43,10 @@ async fn a_stream_is_resumed_at_another_server_without_a_visible_interruption() 
     let mut juliet = sending.await?;
     juliet.expect_connected().await?;
     let times = juliet.count_unavailable(mark, &his);
-    ensure!(times == 0, "she received {times} unavailable presences of him");
+    ensure!(times == 0, "juliet saw romeo go unavailable {times} times");
     ensure!(fleet.sessions(1)?.iter().any(|it| *it == his.as_str()));
 
-    // He resumes at the second server, which then dies.
+    // Romeo resumes on n2, which then crashes.
     let romeo = resume(romeo.cut(), fleet.address(2)?).await?;
     let lost = romeo.cut();
     for number in COUNT..COUNT + 3 {
@@ -61,15 +60,16 @@ async fn a_stream_is_resumed_at_another_server_without_a_visible_interruption() 
     let reply = lost.ask_on(&mut unbound).await;
     ensure!(condition(&reply) == "item-not-found", "{}", reply.to_xml());
     println!(
-        "the reply that a dead server's stream is lost took {:.1?}",
+        "resuming the dead node's stream was rejected after {:.1?}",
         asked.elapsed()
     );
+
     bind(&mut unbound).await?;
     unbound.send("<presence/>").await;
     let mut received = SmClient::new(his, unbound, None).bodies(3).await;
     received.sort_unstable();
     ensure!(received == [COUNT, COUNT + 1, COUNT + 2], "{received:?}");
-    println!("the stored messages arrived {:.1?} after the kill", killed.elapsed());
+    println!("offline messages arrived {:.1?} after the kill", killed.elapsed());
     fleet.finish()
 }
 
@@ -84,11 +84,12 @@ async fn a_stream_of_a_draining_server_is_resumed_at_another() -> Result<()> {
     let address = fleet.address(1)?;
     let moving = tokio::spawn(async move {
         let error = romeo.end().await;
-        ensure!(error.is_none(), "his stream can be resumed, but ended with {error:?}");
+        ensure!(error.is_none(), "resumable stream was closed with an error: {error:?}");
         let lost = Instant::now();
         let romeo = resume(romeo.cut(), address).await?;
         Ok((romeo, lost.elapsed()))
     });
+
     let began = Instant::now();
     fleet.drain(1, 2)?;
     let drained = began.elapsed();
@@ -97,12 +98,12 @@ async fn a_stream_of_a_draining_server_is_resumed_at_another() -> Result<()> {
     juliet.send(chat(&his, "7")).await;
     ensure!(romeo.bodies(1).await == [7]);
     let times = juliet.count_unavailable(mark, &his);
-    ensure!(times == 0, "she received {times} unavailable presences of him");
-    println!("the server has drained after {drained:.1?}; he was back after {moved:.1?}");
+    ensure!(times == 0, "juliet saw romeo go unavailable {times} times");
+    println!("node drained after {drained:.1?}; romeo resumed after {moved:.1?}");
     fleet.finish()
 }
 
-/// Sends all numbers.
+/// Sends `COUNT` sequentially numbered messages.
 async fn send_numbers(mut juliet: Person, to: Jid) -> Person {
     for number in 0..COUNT {
         juliet.send(chat(&to, &number.to_string())).await;
@@ -111,7 +112,7 @@ async fn send_numbers(mut juliet: Person, to: Jid) -> Person {
     juliet
 }
 
-/// Receives all numbers while moving between the servers. Ends at the first one.
+/// Receives all numbered messages while hopping between the nodes, finishing on n1.
 async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmClient> {
     let each = COUNT as usize / (HOPS + 1);
     let (mut received, mut longest) = (Vec::new(), Duration::ZERO);
@@ -126,7 +127,7 @@ async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmCl
     ensure!(duplicates.is_empty(), "duplicates: {duplicates:?}");
     let expected: Vec<u32> = (0..COUNT).collect();
     ensure!(received == expected, "wrong order: {received:?}");
-    println!("he moved {HOPS} times; with login it took {longest:.1?} at most");
+    println!("romeo resumed {HOPS} times; the slowest took {longest:.1?} including login");
     Ok(romeo)
 }
 
@@ -134,11 +135,11 @@ async fn log_in(address: SocketAddr) -> Result<Wire> {
     let account = format!("romeo@{DOMAIN}").parse::<Jid>()?;
     let login = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
     Ok(login
-        .map_err(|refusal| anyhow!("he cannot log in: {}", refusal.to_xml()))?
+        .map_err(|refusal| anyhow!("romeo failed to log in: {}", refusal.to_xml()))?
         .wire)
 }
 
-/// Binds the resource of the dead server's session, as soon as the cluster has removed that session.
+/// Binds the resource that the dead node's session held, retrying until the cluster has removed that session.
 async fn bind(wire: &mut Wire) -> Result<()> {
     let began = Instant::now();
     loop {
@@ -151,7 +152,7 @@ async fn bind(wire: &mut Wire) -> Result<()> {
         if answer.get("type") == Some("result") {
             return Ok(());
         }
-        ensure!(began.elapsed() < TIMEOUT, "he is refused: {}", answer.to_xml());
+        ensure!(began.elapsed() < TIMEOUT, "bind was rejected: {}", answer.to_xml());
         tokio::time::sleep(MESSAGE_INTERVAL).await;
     }
 }
@@ -162,7 +163,7 @@ async fn go_online(address: SocketAddr) -> Result<SmClient> {
         Ok(unbound) => unbound.bind("orchard").await,
         Err(refusal) => Err(refusal),
     };
-    let mut client: Client = login.map_err(|refusal| anyhow!("he is refused: {}", refusal.to_xml()))?;
+    let mut client: Client = login.map_err(|refusal| anyhow!("romeo's login was rejected: {}", refusal.to_xml()))?;
     client.available().await;
     Ok(SmClient::enable(client).await)
 }

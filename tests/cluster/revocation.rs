@@ -1,4 +1,4 @@
-//! Every revocation takes effect on a node that was not notified of it.
+//! Every revocation must take effect even on a node that was not notified of it.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const WRITER: usize = 1;
 /// The node that has the sessions and misses the changes.
 const STALE: usize = 2;
 
-/// Why the node gets no notification.
+/// The reason the node misses the notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Miss {
     Paused,
@@ -79,7 +79,7 @@ async fn check_all(miss: Miss, database: Kind) -> Result<()> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let size = if miss == Miss::Paused { 3 } else { 2 };
     let mut fleet = Fleet::start(database, size, &names).await?;
-    // However slow the rejoin is, the fence must not be what ends the sessions.
+    // Sessions must be closed by revocation and never by fencing, however slow the rejoin is.
     fleet.run(WRITER, &["property", "set", "cluster.fence_grace_secs", "60"])?;
     if miss != Miss::ClusteringOff {
         fleet.form_cluster(&[]).await?;
@@ -295,7 +295,7 @@ async fn rooms_and_block_lists_drop_what_a_failover_has_lost() -> Result<()> {
     let occupants = [&mut lost_room, &mut lost_config, &mut lost_unban];
     expect_all(join_all(occupants.map(expect_removal)).await)?;
     let is_unblock = |it: &Element| it.find("unblock", ns::BLOCKING).is_some();
-    owner.expect("the end of the lost block", TIMEOUT, is_unblock).await?;
+    owner.expect("an unblock push for the lost block", TIMEOUT, is_unblock).await?;
     fleet.finish()
 }
 
@@ -310,13 +310,13 @@ fn expect_all(results: Vec<Result<()>>) -> Result<()> {
     Ok(())
 }
 
-/// ID of a session's device. Waits for it, because logins are recorded in the background.
+/// Returns the ID of a session's device, polling because logins are recorded in the background.
 async fn device_id(fleet: &Fleet, session: &Jid) -> Result<String> {
     loop {
         let list = fleet.run(WRITER, &["account", "device", "list", "--json", session.bare_str()])?;
         let devices: Vec<serde_json::Value> = serde_json::from_str(&list)?;
         if let Some(device) = devices.iter().find(|it| it["resource"].as_str() == session.resource()) {
-            return Ok(device["id"].as_str().context("a device has an ID")?.to_owned());
+            return Ok(device["id"].as_str().context("device has no ID")?.to_owned());
         }
         sleep(Duration::from_millis(100)).await;
     }

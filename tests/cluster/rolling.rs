@@ -1,8 +1,8 @@
-//! A rolling restart: one server after another is drained and started again while users chat. Every acknowledged
-//! message arrives, and logins at servers that are not draining succeed.
+//! Rolling restart: each node in turn is drained and restarted while users chat. Every acknowledged message must be
+//! delivered, and logins on nodes that are not draining must succeed.
 //!
-//! If `HEARTH_EARLIER_BIN` names a program, the cluster begins with it, and the restart is an upgrade.
-//! `cargo xtask soak --from COMMIT` builds such a program.
+//! If `HEARTH_EARLIER_BIN` points to an older binary, the cluster starts on that binary and the restart becomes a
+//! rolling upgrade. `cargo xtask soak --from COMMIT` builds one.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -32,17 +32,17 @@ use crate::{
 
 /// Maximum number of unacknowledged messages per sender.
 const WINDOW: usize = 16;
-/// Interval between batches. Slow enough for the receivers: the test is about restarts, not load.
+/// Interval between batches. Slow enough for the receivers to keep up, since the test covers restarts rather than load.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum number of messages per sender between two restarts.
 const MESSAGES_BETWEEN_RESTARTS: usize = 200;
-/// Timeout after which a server has no more messages for a client.
+/// Idle time after which a client assumes that no more messages will arrive.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Contacts who try the cluster after each step, each at another server.
+/// Contacts who smoke-test the cluster after each step, one per node.
 const VISITORS: [&str; 3] = ["juliet", "romeo", "nurse"];
 
-/// Addresses that accept logins, as a load balancer would know them. `None` ends the test.
+/// Socket addresses of the nodes that accept logins, like a load balancer's backend pool. `None` ends the test.
 type OpenServers = watch::Receiver<Option<Vec<SocketAddr>>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,13 +52,13 @@ async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() ->
     let names: Vec<_> = names.iter().map(String::as_str).chain(VISITORS).collect();
     let mut fleet = Fleet::prepare(Kind::Postgres, 3).await?;
     let earlier = std::env::var_os("HEARTH_EARLIER_BIN").map(PathBuf::from);
-    println!("the earlier program: {earlier:?}");
+    println!("old binary: {earlier:?}");
     for number in 1..=3 {
         fleet.set_program(number, earlier.clone())?;
     }
     fleet.start_all()?;
     fleet.add_accounts(&names)?;
-    // No quota: a slow receiver must not cause messages to be returned.
+    // Raise the offline quota so that a slow receiver causes no bounces.
     fleet.run(1, &["property", "set", "offline.quota_messages", "1000000"])?;
     fleet.form_cluster(&VISITORS).await?;
 
@@ -74,7 +74,7 @@ async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() ->
 
     let mut steps = vec![(1, None), (2, None), (3, None)];
     if earlier.is_some() {
-        // A server must be able to restart with the earlier program after the new one has upgraded the database.
+        // A node must be able to restart on the old binary after the new one has migrated the database.
         steps.insert(1, (3, earlier));
     }
     for (step, (number, program)) in steps.into_iter().enumerate() {
@@ -90,8 +90,8 @@ async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() ->
         fleet.restart(number)?;
         fleet.wait_members(3, TIMEOUT).await?;
         println!(
-            "server {number} drained from {beside}: gone after {drained:.1?}, two members after {parted:.1?}, three again \
-             after {:.1?}",
+            "n{number} drained via n{beside}: exited after {drained:.1?}, membership converged after {parted:.1?}, \
+             rejoined after {:.1?}",
             began.elapsed()
         );
         open.send_replace(Some(addresses(&fleet, None)?));
@@ -110,18 +110,18 @@ async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() ->
         obtained += received.numbers.len();
         duplicates += received.duplicates;
     }
-    println!("{acknowledged} acknowledged, {obtained} obtained, {duplicates} again, 0 acknowledged and missing");
+    println!("{acknowledged} acknowledged, {obtained} delivered, {duplicates} duplicates, 0 lost");
     fleet.finish()
 }
 
-/// Tries what goes between the servers: presence, chats, a room on each server, and the questions of administrators.
+/// Exercises each kind of inter-node traffic: presence, chat, a room on every node, and administrative queries.
 async fn visit(fleet: &Fleet, step: usize) -> Result<()> {
     let (mut visitors, _) = fleet.log_in_contacts(&VISITORS).await?;
     person::all_exchange_messages(&mut visitors).await?;
     for creator in 0..visitors.len() {
         let room = format!("step{step}-{creator}@conference.{DOMAIN}").parse()?;
         visitors.rotate_left(1);
-        let (creator, guests) = visitors.split_first_mut().context("a creator")?;
+        let (creator, guests) = visitors.split_first_mut().context("no users are logged in")?;
         room_views::create(creator, &room).await?;
         for guest in guests {
             room_views::enter(guest, &room).await?;
@@ -130,7 +130,7 @@ async fn visit(fleet: &Fleet, step: usize) -> Result<()> {
         visitors[1].send(person::groupchat(&room, &text)).await;
         for visitor in &mut visitors {
             let is_text = |stanza: &Element| person::body(stanza).is_some_and(|body| body == text);
-            visitor.expect("the message of the room", TIMEOUT, is_text).await?;
+            visitor.expect("the room message", TIMEOUT, is_text).await?;
         }
         room_views::expect_agreement(fleet, &room, &mut visitors)?;
     }
@@ -156,7 +156,7 @@ fn receiver(pair: usize) -> String {
     format!("listener{pair}")
 }
 
-/// Number of acknowledged messages of one sender.
+/// Counts one sender's acknowledged messages.
 #[derive(Default)]
 struct Progress(watch::Sender<usize>);
 
@@ -165,7 +165,7 @@ impl Progress {
         self.0.send_modify(|acknowledged| *acknowledged += count);
     }
 
-    /// Waits until every sender has `more` acknowledged messages.
+    /// Waits until every sender has had `more` additional messages acknowledged.
     async fn all(all: &[Arc<Self>], more: usize) -> Result<()> {
         for one in all {
             let mut acknowledged = one.0.subscribe();
@@ -173,13 +173,13 @@ impl Progress {
             let reached = acknowledged.wait_for(|acknowledged| *acknowledged >= goal);
             tokio::time::timeout(TIMEOUT, reached)
                 .await
-                .context("a sender makes no progress")??;
+                .context("a sender has stalled")??;
         }
         Ok(())
     }
 }
 
-/// Logs in at one of the open servers, which must accept. Returns `None` at the end of the test.
+/// Logs in to a node from the pool, which must accept the login. Returns `None` once the test has ended.
 async fn log_in(name: &str, turn: usize, open: &OpenServers) -> Result<Option<Wire>> {
     let Some(addresses) = open.borrow().clone() else {
         return Ok(None);
@@ -188,20 +188,20 @@ async fn log_in(name: &str, turn: usize, open: &OpenServers) -> Result<Option<Wi
     let account = format!("{name}@{DOMAIN}").parse()?;
     let login = async {
         let bound = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
-        let bound = bound.map_err(|refusal| anyhow::anyhow!("{name} is refused: {refusal:?}"))?;
+        let bound = bound.map_err(|refusal| anyhow::anyhow!("login as {name} was rejected: {refusal:?}"))?;
         let client = bound.bind("rolling").await;
-        let mut client = client.map_err(|refusal| anyhow::anyhow!("{name} is refused: {refusal:?}"))?;
+        let mut client = client.map_err(|refusal| anyhow::anyhow!("bind as {name} was rejected: {refusal:?}"))?;
         client.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
         client.receive(|it| it.is("enabled", ns::STREAM_MANAGEMENT)).await;
         Ok(Some(client.wire))
     };
     tokio::time::timeout(TIMEOUT, login)
         .await
-        .context("no reply to the login")?
+        .context("login timed out")?
 }
 
-/// Sends numbers in batches, each after the previous one is acknowledged, at any open server. Returns the acknowledged
-/// numbers.
+/// Sends numbered messages in batches, waiting for each batch to be acked and reconnecting through the pool as needed.
+/// Returns the acknowledged numbers.
 async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -> Result<BTreeSet<u32>> {
     let (mut sent, mut acknowledged, mut turn) = (0u32, BTreeSet::new(), pair);
     let mut pace = tokio::time::interval(BATCH_INTERVAL);
@@ -224,13 +224,13 @@ async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -
                 wire.send(batch + "<r xmlns='urn:xmpp:sm:3'/>").await;
             }
             let Ok(next) = tokio::time::timeout(TIMEOUT, wire.next()).await else {
-                bail!("no acknowledgement")
+                bail!("timed out waiting for an ack")
             };
             let WireEvent::Element(element) = next else { break };
-            ensure!(element.name != "message", "a message came back: {}", element.to_xml());
+            ensure!(element.name != "message", "message bounced: {}", element.to_xml());
             if element.is("a", ns::STREAM_MANAGEMENT) {
-                let h: u32 = element.get("h").and_then(|h| h.parse().ok()).context("h is a number")?;
-                let new = usize::try_from(h.checked_sub(last).context("the server counts upwards")?)?;
+                let h: u32 = element.get("h").and_then(|h| h.parse().ok()).context("invalid ack counter")?;
+                let new = usize::try_from(h.checked_sub(last).context("ack counter went backwards")?)?;
                 last = h;
                 acknowledged.extend(waiting.drain(..new));
                 progress.add(new);
@@ -240,15 +240,16 @@ async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -
     Ok(acknowledged)
 }
 
-/// Messages that a receiver has got.
+/// The messages that one receiver has seen across all its connections.
 #[derive(Default)]
 struct Received {
     numbers: BTreeSet<u32>,
     duplicates: usize,
+    /// Stream management counter for the current connection.
     stanzas: u32,
 }
 
-/// Receives and acknowledges messages at any open server.
+/// Receives and acks messages, reconnecting through the pool as needed.
 async fn receive_numbers(pair: usize, mut open: OpenServers) -> Result<Received> {
     let (mut received, mut turn) = (Received::default(), pair + 1);
     while let Some(mut wire) = log_in(&receiver(pair), turn, &open).await? {
@@ -288,7 +289,7 @@ impl Received {
     /// Logs in once more and receives the acknowledged messages that are still missing.
     async fn collect(&mut self, pair: usize, address: SocketAddr, expected: &BTreeSet<u32>) -> Result<()> {
         let (_open, is_open) = watch::channel(Some(vec![address]));
-        let mut wire = log_in(&receiver(pair), 0, &is_open).await?.context("it is open")?;
+        let mut wire = log_in(&receiver(pair), 0, &is_open).await?.context("node pool is closed")?;
         self.stanzas = 0;
         wire.send("<presence/>").await;
         while !expected.is_subset(&self.numbers) {

@@ -1,8 +1,8 @@
-//! People at three servers enter and leave rooms, rename, kick, ban and promote each other at random. Afterwards all
-//! servers and people agree who is in each room.
+//! Randomized MUC test: users on three nodes join and leave rooms, change nicknames, and kick, ban and promote each
+//! other. Afterwards, all nodes and users must agree on each room's occupants.
 //!
-//! `HEARTH_CLUSTER_ACTS_SECS` (10) is the duration: 600 for ten minutes. `HEARTH_CLUSTER_ACTS_SEED` repeats the choices
-//! of a run, though not their order between servers.
+//! `HEARTH_CLUSTER_ACTS_SECS` sets the duration in seconds (default 10). `HEARTH_CLUSTER_ACTS_SEED` replays a run's
+//! random choices, but not their interleaving across nodes.
 
 use std::{
     sync::Arc,
@@ -22,14 +22,14 @@ use crate::{
     room_views::{expect_agreement, lift_limits},
 };
 
-/// Three people on each server. The first three own a room each.
+/// Three users per node. The first three each own a room.
 const NAMES: [&str; 9] = [
     "hecate", "macbeth", "banquo", "duncan", "malcolm", "macduff", "lennox", "ross", "fleance",
 ];
 const ROOMS: usize = 3;
-/// Duration after which everybody logs in again, and all have to agree.
+/// Length of a round, after which the views are compared and all users log in again.
 const ROUND: Duration = Duration::from_secs(10);
-/// Pause of a person between two acts.
+/// Interval between two actions by the same user.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,11 +51,11 @@ async fn everybody_agrees_who_is_in_a_room_after_random_acts() -> Result<()> {
     while began.elapsed() < duration {
         acts += run_round(&fleet, &rooms, &mut random, ROUND.min(duration)).await?;
     }
-    println!("{acts} acts, and everybody agrees");
+    println!("all views agree after {acts} actions");
     fleet.finish()
 }
 
-/// Logs everybody in, lets them act for some time, and compares what they see. Returns the number of acts.
+/// Logs all users in, runs random actions for `duration` and compares their views. Returns the number of actions.
 async fn run_round(fleet: &Fleet, rooms: &Arc<[Jid]>, random: &mut Random, duration: Duration) -> Result<usize> {
     let people = fleet.log_in_all(&NAMES).await?;
     let end = Instant::now() + duration;
@@ -75,6 +75,7 @@ async fn run_round(fleet: &Fleet, rooms: &Arc<[Jid]>, random: &mut Random, durat
         people.push(person);
         acts += count;
     }
+
     for room in rooms.iter() {
         for person in &mut people {
             wait_until_handled(person, room).await?;
@@ -87,17 +88,17 @@ async fn run_round(fleet: &Fleet, rooms: &Arc<[Jid]>, random: &mut Random, durat
     Ok(acts)
 }
 
-/// Somebody who acts at random.
+/// A user who performs random actions.
 struct Actor {
     person: Person,
     rooms: Arc<[Jid]>,
-    /// Index of the room that the person owns, if there is one.
+    /// Index of the room that the user owns; out of range if they own none.
     own: usize,
     random: Random,
 }
 
 impl Actor {
-    /// Returns the person, and the number of acts.
+    /// Performs actions until `end`, then returns the user and the number of actions.
     async fn act_until(mut self, end: Instant) -> Result<(Person, usize)> {
         let (mut pace, mut acts) = (tokio::time::interval(PAUSE), 0);
         while Instant::now() < end {
@@ -115,7 +116,7 @@ impl Actor {
         Ok((self.person, acts))
     }
 
-    /// Act of an owner.
+    /// Builds a random stanza from the room's owner.
     fn administer(&mut self, room: &Jid) -> String {
         let affiliations = ["outcast", "none", "none", "member", "admin"];
         match self.random.below(4) {
@@ -123,20 +124,20 @@ impl Actor {
             1 | 2 => self.kick(room),
             _ => {
                 let affiliation = affiliations[self.random.below(affiliations.len())];
-                // The owners of the rooms stay what they are.
+                // Never change the affiliations of room owners.
                 let name = NAMES[ROOMS + self.random.below(NAMES.len() - ROOMS)];
                 change(room, &format!("jid='{name}@{DOMAIN}' affiliation='{affiliation}'"))
             }
         }
     }
 
-    /// Act of somebody else. Nobody knows whether they are in the room.
+    /// Builds a random stanza from a non-owner, who may or may not be in the room.
     fn visit(&mut self, room: &Jid) -> String {
         match self.random.below(8) {
             0..=3 => join(&self.occupant(room)),
             4 => format!("<presence type='unavailable' to='{}'/>", self.occupant(room)),
             5 | 6 => self.rename(room),
-            // Only administrators of the room may do that.
+            // Succeeds only for room administrators.
             _ => self.kick(room),
         }
     }
@@ -154,13 +155,13 @@ impl Actor {
         format!("{room}/{}", self.nick())
     }
 
-    /// A nickname that somebody else may have.
+    /// Picks a random nickname, which may already be taken.
     fn nick(&mut self) -> &'static str {
         NAMES[self.random.below(NAMES.len())]
     }
 }
 
-/// Changes a role or an affiliation.
+/// Builds an IQ that changes a role or an affiliation.
 fn change(room: &Jid, item: &str) -> String {
     format!(
         "<iq type='set' id='{}' to='{room}'><query xmlns='{}'><item {item}/></query></iq>",
@@ -169,14 +170,14 @@ fn change(room: &Jid, item: &str) -> String {
     )
 }
 
-/// Waits until a room has handled everything that somebody has sent. By then, everything that it sent before has
-/// arrived.
+/// Pings the room as a barrier. Once the response arrives, the room has processed everything this user sent, and the
+/// user has received everything the room sent earlier.
 async fn wait_until_handled(person: &mut Person, room: &Jid) -> Result<()> {
     let id = unique();
     let ping = format!("<iq type='get' id='{id}' to='{room}'><ping xmlns='{}'/></iq>", ns::PING);
     person.send(ping).await;
     let is_answer = |it: &Element| it.name == "iq" && it.get("id") == Some(&id);
-    let answer = person.expect("the answer of the room", TIMEOUT, is_answer).await;
+    let answer = person.expect("the room's ping response", TIMEOUT, is_answer).await;
     answer.with_context(|| room.to_string())?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Chat rooms as their people see them, and as the servers tell them.
+//! Helpers for joining rooms and comparing what occupants see with what the nodes report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use crate::{
     person::{Mark, Person, body, is_available},
 };
 
-/// People in a room: affiliation and role by nickname.
+/// Maps each nickname to `"<affiliation> <role>"`.
 type Occupants = BTreeMap<String, String>;
 
-/// Lifts the limits on what people may send to rooms. They are not under test.
+/// Raises the c2s and MUC rate limits, which are not under test.
 pub(crate) fn lift_limits(fleet: &Fleet) -> Result<()> {
     for (property, value) in [
         ("c2s.bytes_per_second", "0"),
@@ -29,17 +29,17 @@ pub(crate) fn lift_limits(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// Address of a person in a room. The nickname is the name of the account.
+/// Returns a user's occupant JID in `room`, with the localpart as the nickname.
 pub(crate) fn occupant(person: &Jid, room: &Jid) -> Result<Jid> {
-    let name = person.local().context("an account has a local part")?;
+    let name = person.local().context("JID has no localpart")?;
     Ok(room.with_resource(name)?)
 }
 
-/// Lets somebody enter a room, and waits for the subject, which comes last.
+/// Joins a room and waits for the subject, which completes the join.
 pub(crate) async fn enter(person: &mut Person, room: &Jid) -> Result<()> {
     let own = occupant(&person.jid, room)?;
     person.send(join(own.as_str())).await;
-    person.expect("the own presence", TIMEOUT, is_available(&own)).await?;
+    person.expect("self-presence", TIMEOUT, is_available(&own)).await?;
     let is_subject = |it: &Element| {
         let is_from_room = it.get("from").is_some_and(|from| is_of(from, room));
         is_from_room && it.find("subject", ns::CLIENT).is_some() && body(it).is_none()
@@ -48,19 +48,19 @@ pub(crate) async fn enter(person: &mut Person, room: &Jid) -> Result<()> {
     Ok(())
 }
 
-/// Lets somebody create a room and open it to others.
+/// Creates a room and unlocks it with the default configuration.
 pub(crate) async fn create(person: &mut Person, room: &Jid) -> Result<()> {
     enter(person, room).await?;
     person.send(accept_defaults(room.as_str())).await;
     let is_answer = |it: &Element| it.name == "iq" && it.get("from") == Some(room.as_str());
-    let answer = person.expect("the room to open", TIMEOUT, is_answer).await?;
+    let answer = person.expect("the room to be unlocked", TIMEOUT, is_answer).await?;
     let kind = answer.element.as_ref().and_then(|it| it.get("type"));
-    ensure!(kind == Some("result"), "{room} does not open: {answer:?}");
+    ensure!(kind == Some("result"), "failed to unlock {room}: {answer:?}");
     Ok(())
 }
 
-/// Checks that all servers have the same list of people in a room, and that those people see it, too. Nothing may be on
-/// its way to or from the room.
+/// Asserts that all nodes report the same occupants and that every occupant sees that list. No stanzas may be in flight
+/// to or from the room.
 pub(crate) fn expect_agreement<'a>(
     fleet: &Fleet,
     room: &Jid,
@@ -70,10 +70,10 @@ pub(crate) fn expect_agreement<'a>(
         .active()
         .map(|number| list_of(fleet, number, room))
         .collect::<Result<_>>()?;
-    let (occupants, devices) = lists.first().context("no server runs")?;
+    let (occupants, devices) = lists.first().context("no node is running")?;
     ensure!(
         lists.iter().all(|list| list.0 == *occupants),
-        "the servers differ about {room}: {lists:#?}"
+        "nodes disagree on the occupants of {room}: {lists:#?}"
     );
     for person in people {
         let seen = seen_by(person, room);
@@ -90,13 +90,13 @@ pub(crate) fn expect_agreement<'a>(
     Ok(())
 }
 
-/// Texts that somebody has heard in a room since the mark.
+/// Returns the message bodies that a user has received from `room` since `mark`.
 pub(crate) fn texts_since(mark: Mark, person: &mut Person, room: &Jid) -> Vec<String> {
     let is_from_room = |it: &&Element| it.get("from").is_some_and(|from| is_of(from, room));
     person.since(mark).filter(is_from_room).filter_map(body).collect()
 }
 
-/// Texts in the archive of a room, oldest first.
+/// Returns the message bodies in a room's archive, oldest first.
 pub(crate) fn archive_of(fleet: &Fleet, room: &Jid) -> Result<Vec<String>> {
     let search = [
         "room",
@@ -108,28 +108,28 @@ pub(crate) fn archive_of(fleet: &Fleet, room: &Jid) -> Result<Vec<String>> {
         "--json",
     ];
     let found: Value = serde_json::from_str(&fleet.run(1, &search)?)?;
-    let messages = found.as_array().context("messages are a list")?.iter().rev();
+    let messages = found.as_array().context("search result is not an array")?.iter().rev();
     let texts = messages.filter_map(|message| message["body"].as_str());
     Ok(texts.map(str::to_owned).collect())
 }
 
-/// Checks that two lists of texts are equal.
+/// Asserts that two lists of message bodies are equal, without printing them in full.
 pub(crate) fn expect_same(texts: &[String], expected: &[String]) -> Result<()> {
     let differs = texts.iter().zip(expected).position(|(one, other)| one != other);
     ensure!(
         texts.len() == expected.len() && differs.is_none(),
-        "there are {} messages instead of {}, and number {differs:?} is another one",
+        "got {} messages, expected {}; first mismatch at {differs:?}",
         texts.len(),
         expected.len()
     );
     Ok(())
 }
 
-/// People in a room as a server tells an administrator, and their real addresses.
+/// Returns a room's occupants and their real JIDs, as reported by `hearth room show` on a node.
 fn list_of(fleet: &Fleet, number: usize, room: &Jid) -> Result<(Occupants, BTreeSet<String>)> {
     let printed = fleet.run(number, &["room", "show", room.as_str(), "--json"])?;
     let shown: Value = serde_json::from_str(&printed)?;
-    let people = shown["occupants"].as_array().context("the people are a list")?;
+    let people = shown["occupants"].as_array().context("occupant list is not an array")?;
     let text = |person: &Value, name: &str| person[name].as_str().unwrap_or_default().to_owned();
     let occupant = |person: &Value| {
         let position = [text(person, "affiliation"), text(person, "role")];
@@ -139,7 +139,8 @@ fn list_of(fleet: &Fleet, number: usize, room: &Jid) -> Result<(Occupants, BTree
     Ok((people.iter().map(occupant).collect(), devices.collect()))
 }
 
-/// People in a room as the presence tells that a client has received. Nobody, if the client is not in the room.
+/// Reconstructs a room's occupants from the presence that a client has received. Empty if the client is not in the
+/// room.
 fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
     let mut present = Occupants::new();
     for presence in person.since(Mark::START).filter(|it| it.name == "presence") {
@@ -154,7 +155,7 @@ fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
         };
         match presence.get("type") {
             None => _ = present.insert(nick.to_owned(), position(user)),
-            // Its own presence, and not only because of another nickname: the client has left.
+            // Unavailable self-presence (110) without a nickname change (303) means the client has left.
             Some("unavailable") if has_code("110") && !has_code("303") => present.clear(),
             Some("unavailable") => _ = present.remove(nick),
             Some(_) => {}
@@ -163,14 +164,14 @@ fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
     present
 }
 
-/// Affiliation and role in the presence of an occupant.
+/// Formats the affiliation and role from a `muc#user` element.
 fn position(user: &Element) -> String {
     let item = user.find("item", ns::MUC_USER);
     let value = |name| item.and_then(|item| item.get(name)).unwrap_or_default();
     [value("affiliation"), value("role")].join(" ")
 }
 
-/// Whether an address is that of the room or of somebody in it.
+/// Returns whether a JID is the room's own or one of its occupant JIDs.
 fn is_of(address: &str, room: &Jid) -> bool {
     address.split('/').next() == Some(room.as_str())
 }

@@ -1,9 +1,9 @@
-//! Chat rooms with people on all servers, who talk while one server after another is lost and comes back. Nobody else
-//! leaves a room, everybody hears the same, and the archive has it.
+//! Room failover: occupants on all nodes keep chatting while each node in turn goes down and returns. Occupants on
+//! surviving nodes must stay in their rooms and receive the same messages, all of which must be archived.
 //!
-//! The full size needs a release build: `HEARTH_CLUSTER_ROOMS=50 HEARTH_CLUSTER_OCCUPANTS=40 HEARTH_CLUSTER_LOSSES=6`.
-//! `HEARTH_CLUSTER_LEAVE_MILLIS=2000` also limits the time until everybody has seen that the people of a lost server
-//! are gone.
+//! The full-size run requires a release build:
+//! `HEARTH_CLUSTER_ROOMS=50 HEARTH_CLUSTER_OCCUPANTS=40 HEARTH_CLUSTER_LOSSES=6`. Add
+//! `HEARTH_CLUSTER_LEAVE_MILLIS=2000` to bound the time until all occupants have seen the lost node's users leave.
 
 use std::{
     slice,
@@ -29,15 +29,15 @@ use crate::{
 };
 
 const SERVERS: usize = 3;
-/// Messages that somebody hears before a server is lost, and again after its people have left.
+/// Number of messages to wait for before a node goes down, and again afterwards.
 const MESSAGES: usize = 100;
 
-/// Way in which a server is lost.
+/// The ways a node can go down.
 #[derive(Debug, Clone, Copy)]
 enum Loss {
     Kill,
     Drain,
-    /// Killed and started again at once.
+    /// Killed and immediately restarted.
     Crash,
 }
 
@@ -56,21 +56,21 @@ async fn rooms_outlive_their_servers_while_everybody_talks() -> Result<()> {
     fleet.form_cluster(&[]).await?;
     let mut crowd = Crowd::gather(&fleet, from_env("HEARTH_CLUSTER_ROOMS", 5)?, &names).await?;
     for number in 0..losses {
-        // Each server is lost in another way the next time.
+        // Rotate so that each node goes down in a different way on the next pass.
         let loss = LOSSES[(number + number / SERVERS) % LOSSES.len()];
         let victim = number % SERVERS + 1;
         let survived = crowd.survive(&mut fleet, loss, victim).await;
-        let missed = survived.with_context(|| format!("loss {number}, {loss:?} of server {victim}"))?;
-        println!("{loss:?} of server {victim}: everybody has seen its people leave after {missed:.1?}");
-        ensure!(missed <= leave_max, "that is too long");
+        let missed = survived.with_context(|| format!("round {number}: {loss:?} of n{victim}"))?;
+        println!("{loss:?} of n{victim}: all occupants saw its users leave after {missed:.1?}");
+        ensure!(missed <= leave_max, "departures took longer than HEARTH_CLUSTER_LEAVE_MILLIS");
     }
     crowd.expect_all_archived(&fleet)?;
     fleet.finish()
 }
 
 impl Crowd {
-    /// Loses a server while everybody talks, and lets its people come back. Returns the time until all others had seen
-    /// them leave.
+    /// Takes a node down under traffic, then restarts it and reconnects its users. Returns the time until all other
+    /// occupants had seen them leave.
     async fn survive(&mut self, fleet: &mut Fleet, loss: Loss, victim: usize) -> Result<Duration> {
         let resource = name(victim);
         let is_there = |client: &AckClient| client.person.jid.resource() == Some(&resource);

@@ -1,4 +1,4 @@
-//! A standby that could not take over is reported before it is needed.
+//! PostgreSQL standbys: failover risks are reported in advance, and acks wait for synchronous replication.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -35,12 +35,12 @@ async fn the_check_names_each_risk_for_a_failover() -> Result<()> {
     fleet.finish()
 }
 
-/// The primary then answers queries, but no commit ends.
+/// Without its synchronous standby, the primary still serves queries but every commit hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -> Result<()> {
     const WAITING: &str =
         "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' OR wait_event_type = 'Lock'";
-    /// The server gives a statement of the cluster up after 4 s, and tries again.
+    /// Spans several retries, since the node abandons a cluster statement after 4 s.
     const OUTAGE: Duration = Duration::from_secs(25);
     let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
@@ -53,10 +53,10 @@ async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up()
     romeo.send_tracked(&"juliet@localhost".parse()?).await;
     ensure!(
         romeo.expect_acknowledged(OUTAGE).await.is_err(),
-        "no standby has the message"
+        "acknowledged although no standby has the message"
     );
     let waiting: u32 = pair.primary().query(WAITING)?.trim().parse()?;
-    ensure!(waiting <= 8, "{waiting} connections wait");
+    ensure!(waiting <= 8, "{waiting} connections are blocked");
     block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
     let readiness = get(fleet.server(1)?.addresses().admin.context("no console")?, "/readyz")?;
     ensure!(readiness.contains("wait for a synchronous standby"), "{readiness}");
@@ -69,7 +69,7 @@ async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up()
     fleet.finish()
 }
 
-/// Ways in which a commit that waits for its standby becomes visible on the primary alone.
+/// Events that make a commit visible on the primary while it is still waiting for the standby.
 #[derive(Debug, Clone, Copy)]
 enum Interruption {
     PrimaryRestarts,

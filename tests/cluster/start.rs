@@ -1,4 +1,4 @@
-//! Servers start at the same moment with clustering enabled, on an empty database.
+//! Cluster startup: concurrent bootstrap on an empty database, and fetching the encryption key on join.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use testkit::databases::Kind;
 use crate::{fleet::Fleet, from_env, person::all_exchange_messages};
 
 const SERVERS: usize = 5;
-/// Timeout for five servers to migrate and join on a busy machine.
+/// Timeout for five nodes to migrate and join on a busy machine.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,9 +23,9 @@ async fn five_servers_started_at_once_form_one_cluster() -> Result<()> {
         fleet.start_all()?;
         let started = began.elapsed();
         let agreed = fleet.wait_members(SERVERS, JOIN_TIMEOUT).await;
-        agreed.with_context(|| format!("start number {round}"))?;
+        agreed.with_context(|| format!("round {round}"))?;
         println!(
-            "start number {round}: all serve after {started:.1?}, one cluster after {:.1?}",
+            "round {round}: all nodes serving after {started:.1?}, cluster formed after {:.1?}",
             began.elapsed()
         );
         fleet.add_accounts(&names)?;
@@ -48,7 +48,7 @@ async fn a_joining_server_does_not_ask_the_operator_for_a_key_that_it_gets_by_it
     fleet.restart(2)?;
     fleet.wait_members(2, JOIN_TIMEOUT).await?;
     fleet.run(2, &["property", "get", "mail.password"])?;
-    ensure!(key.exists(), "the key did not come");
+    ensure!(key.exists(), "the node did not fetch the encryption key");
     fleet.drain(1, 2)?;
     let log = std::fs::read_to_string(&log)?;
     ensure!(!log[before..].contains("copy secret.key"), "{log}");

@@ -1,4 +1,4 @@
-//! Clustering is enabled at one server and disabled at another while users are online.
+//! Clustering is enabled through one node and disabled through another while users are online.
 
 use std::time::Instant;
 
@@ -34,20 +34,21 @@ async fn enable_and_disable(kind: Kind) -> Result<()> {
     let others = romeo.mark();
     romeo.expect_connected().await?;
     let is_seen = romeo.since(others).any(|it| is_available(&she)(it));
-    ensure!(!is_seen, "standalone servers must not see each other's users");
+    ensure!(!is_seen, "standalone nodes must not see each other's users");
 
     let switched = Instant::now();
     fleet.enable(3)?;
     fleet.wait_members(3, TIMEOUT).await?;
     let joined = switched.elapsed();
-    let seen = romeo.expect("her presence", TIMEOUT, is_available(&she)).await?;
-    juliet.expect("his presence", TIMEOUT, is_available(&he)).await?;
+    let seen = romeo.expect("juliet's presence", TIMEOUT, is_available(&she)).await?;
+    juliet.expect("romeo's presence", TIMEOUT, is_available(&he)).await?;
     let chat = romeo
         .send_message_to(&mut juliet)
         .await?
         .max(juliet.send_message_to(&mut romeo).await?);
     println!(
-        "{kind}: switched on: one cluster after {joined:.1?}, users see each other after {:.1?}, a message takes {chat:.1?}",
+        "{kind}: clustering enabled: cluster formed after {joined:.1?}, presence exchanged after {:.1?}, message \
+         latency {chat:.1?}",
         seen.at - switched
     );
 
@@ -56,17 +57,18 @@ async fn enable_and_disable(kind: Kind) -> Result<()> {
     fleet.disable(2)?;
     fleet.wait_alone(TIMEOUT).await?;
     let parted = switched.elapsed();
-    let unseen = romeo.expect("her loss", TIMEOUT, is_unavailable(&she)).await?;
-    juliet.expect("his loss", TIMEOUT, is_unavailable(&he)).await?;
+    let unseen = romeo.expect("juliet's unavailable presence", TIMEOUT, is_unavailable(&she)).await?;
+    juliet.expect("romeo's unavailable presence", TIMEOUT, is_unavailable(&he)).await?;
     println!(
-        "{kind}: switched off: standalone after {parted:.1?}, users are unavailable to each other after {:.1?}",
+        "{kind}: clustering disabled: standalone after {parted:.1?}, users saw each other go unavailable after \
+         {:.1?}",
         unseen.at - switched
     );
     romeo.expect_connected().await?;
     juliet.expect_connected().await?;
     ensure!(
         romeo.count_unavailable(his, &she) == 1 && juliet.count_unavailable(hers, &he) == 1,
-        "not exactly one unavailable presence"
+        "expected exactly one unavailable presence each"
     );
     fleet.finish()
 }
@@ -77,7 +79,7 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
     let names = ["romeo", "juliet", "tybalt", "nurse"];
     let fleet = Fleet::start(Kind::Postgres, 3, &names).await?;
     person::make_contacts(fleet.address(1)?, &names).await?;
-    // Two users who chat without interruption are at the same server, so nothing changes for them.
+    // Romeo and Juliet share a node, so the toggles must not interrupt their chat.
     let mut romeo = fleet.go_online(1, "romeo").await?;
     let juliet = fleet.go_online(1, "juliet").await?;
     romeo.wait_until_available(&juliet.jid).await?;
@@ -91,7 +93,7 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
         let is_on = toggle % 2 == 1;
         let switched = Instant::now();
         match (toggle % 3, is_on) {
-            // Three changes at once, without waiting for their effect.
+            // Make three changes in quick succession without waiting for them to take effect.
             (0, _) => {
                 fleet.set_enabled(at, is_on)?;
                 fleet.set_enabled(at % 3 + 1, !is_on)?;
@@ -114,7 +116,7 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
     end.send_replace(true);
     let (romeo, juliet, sent) = send_numbers.await??;
     println!(
-        "{toggles} toggles in {:.1?}, meanwhile {sent} messages came in order",
+        "{toggles} toggles in {:.1?}; {sent} messages were delivered in order meanwhile",
         began.elapsed()
     );
 
@@ -126,11 +128,11 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
     let jids: Vec<_> = all.iter().map(|it| it.jid.clone()).collect();
     all_see_available(&mut all, &jids).await?;
     let longest = person::all_exchange_messages(&mut all).await?;
-    println!("all talk to all; the longest took {longest:.1?}");
+    println!("all users can chat; max message latency {longest:.1?}");
     fleet.finish()
 }
 
-/// Sends numbers from Romeo to Juliet until the end, and checks that they arrive in order.
+/// Sends numbered messages from Romeo to Juliet until `end` is set, and checks that they arrive in order.
 async fn send_numbers(
     mut romeo: Person,
     mut juliet: Person,
@@ -164,8 +166,8 @@ async fn enabling_clustering_on_sqlite_fails_with_a_reason() -> Result<()> {
     println!("{refusal}");
     ensure!(
         refusal.contains("exit status: 1"),
-        "refused with another status: {refusal}"
+        "unexpected exit status: {refusal}"
     );
-    ensure!(refusal.contains("SQLite"), "the reason is not clear: {refusal}");
+    ensure!(refusal.contains("SQLite"), "error does not mention SQLite: {refusal}");
     Ok(())
 }

@@ -79,7 +79,7 @@ async fn room_survives_a_rolling_restart_and_a_stop_of_the_whole_cluster() -> Re
 async fn room_that_nobody_rejoins_is_deleted_and_its_successor_inherits_nothing() -> Result<()> {
     let server = standalone()?;
     let room = OccupiedRoom::create(&server).await?;
-    // The grace period must also end if it is longer than the idle timeout, as it is by default.
+    // The grace period must expire even when it is longer than the idle timeout, as it is by default.
     let server = server
         .kill()
         .with("HEARTH_PROPERTIES__MUC__UNLOAD_SECS", "1")
@@ -122,7 +122,7 @@ impl OccupiedRoom {
         exchange(&mut occupant, groupchat(&ROOM.parse()?, HISTORY), HISTORY).await?;
 
         let url = server.home().hearth(&["room", "webhook", "add", ROOM, "Alerts"], "")?;
-        let (_, secret) = url.trim().rsplit_once('/').context("a URL")?;
+        let (_, secret) = url.trim().rsplit_once('/').context("invalid webhook URL")?;
         Ok(Self {
             occupant,
             webhook_secret: secret.to_owned(),
@@ -152,7 +152,7 @@ impl OccupiedRoom {
 
     /// Posts to the webhook and returns the HTTP status.
     async fn post(&self, server: &Server) -> Result<u16> {
-        let address = server.addresses().http.context("a listener")?;
+        let address = server.addresses().http.context("node is not listening for HTTP")?;
         let head = format!(
             "POST /room-webhooks/{} HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json",
             self.webhook_secret

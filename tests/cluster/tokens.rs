@@ -1,4 +1,4 @@
-//! The login of today's apps: XEP-0388 (SASL2) with XEP-0386 (Bind 2) and a token of XEP-0484 (FAST).
+//! Token login as modern clients perform it: SASL2 (XEP-0388) with Bind 2 (XEP-0386) and FAST (XEP-0484).
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Two of three servers lose their connection to each other; the third is still connected to both.
+//! Partial partition: two of three nodes cannot reach each other, while the third still reaches both.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::{
     person::{Person, all_exchange_messages, all_see_available},
 };
 
-/// Duration for which the fault is watched.
+/// Default time to observe the cluster during the fault.
 const WATCH_SECS: u64 = 5;
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,13 +25,13 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     let mut names = NAMES[..3].to_vec();
     names.push(LATE);
     let mut fleet = Fleet::start_cluster_on_network(3, &names).await?;
-    // Only the knowledge that it is left out makes a server send its clients away.
+    // With this grace period, a node disconnects its clients only because it learns that it was expelled.
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "600"])?;
     let (mut people, everybody) = fleet.log_in_contacts(&NAMES[..3]).await?;
     let senior = fleet.senior()?;
     let juniors: Vec<_> = fleet.active().filter(|it| *it != senior).collect();
     let [one, other] = juniors[..] else {
-        unreachable!("three servers less one")
+        unreachable!("a three-node cluster has two followers")
     };
 
     let began = Instant::now();
@@ -48,23 +48,24 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
         .await
         .to_xml();
     ensure!(refusal.contains("cut off from its cluster"), "{refusal}");
+
     fleet.wait_members(2, TIMEOUT).await?;
     let agreed = began.elapsed();
-    let survivor = fleet.active().find(|it| *it != senior).context("one junior goes on")?;
+    let survivor = fleet.active().find(|it| *it != senior).context("no surviving follower")?;
     let (late, login) = fleet.go_online_with_retries(survivor, LATE).await?;
-    // The expelled server may try to rejoin. That must not disturb the others.
+    // The expelled node's attempts to rejoin must not disturb the others.
     let (mut longest, watched) = (Duration::ZERO, Instant::now());
     while watched.elapsed() < watch {
         longest = longest.max(all_exchange_messages(&mut people).await?);
         let state = fleet.state(expelled)?;
         ensure!(
             state != "member",
-            "n{expelled} is {state}, but has no connection to one of the others"
+            "n{expelled} is {state} although it cannot reach one of its peers"
         );
         fleet
             .wait_members(2, Duration::ZERO)
             .await
-            .context("while one is left out")?;
+            .context("while one node is expelled")?;
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
 
@@ -73,9 +74,9 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     fleet.include(expelled);
     fleet.wait_members(3, TIMEOUT).await?;
     println!(
-        "two of three do not hear each other: one stops after {fenced:.1?}, its clients are sent away after {sent_away:.1?}, \
-         the rest agrees after {agreed:.1?}, a login there \
-         took {login:.1?}, a message {longest:.1?} at most; healed, all are members after {:.1?}",
+        "partial partition: one node fenced after {fenced:.1?}, its clients disconnected after {sent_away:.1?}, \
+         survivors converged after {agreed:.1?}, login took {login:.1?}, max message latency {longest:.1?}; all \
+         nodes rejoined {:.1?} after healing",
         healed.elapsed()
     );
     people.push(fleet.go_online_with_retries(expelled, NAMES[expelled - 1]).await?.0);

@@ -1,5 +1,5 @@
-//! `docker/haproxy.cfg` and `docker/nginx.conf` with the real programs: web clients reach every server of a cluster, and
-//! any server takes their requests and files.
+//! Runs `docker/haproxy.cfg` and `docker/nginx.conf` in the real proxies. Web clients must reach every node, and any
+//! node must be able to serve their requests and files.
 
 use std::{
     fs,
@@ -22,15 +22,13 @@ use crate::{
     person::Person,
 };
 
-/// Users who log in by WebSocket, one for each server.
+/// One user per node.
 const BY_WEBSOCKET: [&str; 3] = ["romeo", "nurse", "friar"];
-/// The user who logs in by BOSH.
 const BY_BOSH: &str = "juliet";
-/// Address from which nginx connects to the servers.
+/// Source IP address of nginx's upstream connections.
 const NGINX_SOURCE: &str = "127.0.0.2";
-/// Interval for retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Key for secrets, the same at every server.
+/// The encryption key shared by all nodes.
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,14 +46,14 @@ async fn web_clients_reach_every_server_through_haproxy_and_nginx() -> Result<()
 
     let haproxy = Balancer::start(&fleet).await?;
     let story = chat_and_share_a_file(&fleet, haproxy.web).await;
-    story.with_context(|| format!("through HAProxy, whose log ends:\n{}", haproxy.log()))?;
+    story.with_context(|| format!("through HAProxy; log tail:\n{}", haproxy.log()))?;
     let nginx = Nginx::start(&fleet).await?;
     let story = chat_and_share_a_file(&fleet, nginx.address).await;
-    story.with_context(|| format!("through nginx, whose log ends:\n{}", nginx.log()))?;
+    story.with_context(|| format!("through nginx; log tail:\n{}", nginx.log()))?;
     fleet.finish()
 }
 
-/// Web clients connect to a proxy. The requests of one of them, and those for a file, go to all servers.
+/// Chats and shares a file through `proxy`, which spreads the BOSH and file requests across all nodes.
 async fn chat_and_share_a_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
     let mut others = Vec::new();
     for name in BY_WEBSOCKET {
@@ -63,7 +61,7 @@ async fn chat_and_share_a_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
     }
     for number in fleet.active() {
         let sessions = fleet.sessions(number)?;
-        ensure!(sessions.len() == 1, "n{number} has the sessions {sessions:?}");
+        ensure!(sessions.len() == 1, "expected one session on n{number}, found {sessions:?}");
     }
     let mut juliet = Person::log_in_by_web(async move { web_client::bosh(&[proxy]) }, BY_BOSH).await?;
     for person in others.iter_mut().chain([&mut juliet]) {
@@ -91,7 +89,7 @@ async fn chat_and_share_a_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// Asks for the addresses of a new file (XEP-0363). Returns their paths.
+/// Requests an upload slot (XEP-0363) and returns its PUT and GET paths.
 async fn request_slot(person: &mut Person) -> Result<(String, String)> {
     const NS: &str = "urn:xmpp:http:upload:0";
     person
@@ -102,7 +100,7 @@ async fn request_slot(person: &mut Person) -> Result<(String, String)> {
         .await;
     let is_answer = |element: &Element| element.get("id") == Some("slot");
     let answer = person.expect("a slot", TIMEOUT, is_answer).await?.element;
-    let answer = answer.context("an element")?;
+    let answer = answer.context("stream closed")?;
     let path = |name: &str| {
         let slot = answer.find("slot", NS)?;
         let url = slot.find(name, NS)?.get("url")?;
@@ -111,7 +109,7 @@ async fn request_slot(person: &mut Person) -> Result<(String, String)> {
     };
     path("put")
         .zip(path("get"))
-        .with_context(|| format!("no addresses in {}", answer.to_xml()))
+        .with_context(|| format!("no slot URLs in {}", answer.to_xml()))
 }
 
 /// A running nginx.
@@ -122,8 +120,8 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx with the shipped file. Only addresses are changed. There is no TLS, because the test clients need
-    /// none.
+    /// Starts nginx with the shipped configuration, changing only the socket addresses and removing TLS, which the test
+    /// clients do not need.
     async fn start(fleet: &Fleet) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("nginx.").tempdir()?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
@@ -139,13 +137,14 @@ impl Nginx {
         }
         for number in fleet.active() {
             let http = fleet.server(number)?.addresses().http;
-            let http = http.context("the server does not listen for HTTP")?;
+            let http = http.context("node is not listening for HTTP")?;
             replace_once(
                 &mut text,
                 &format!("server hearth{number}:7070;"),
                 &format!("server {http};"),
             )?;
         }
+
         let file = directory.path().join("nginx.conf");
         fs::write(&file, in_one_process(&text))?;
         let mut command = Command::new(testenv::programs::find("nginx")?);
@@ -156,7 +155,7 @@ impl Nginx {
             .arg(&file);
         let log = directory.path().join("log");
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))
-            .context("Debian's package nginx is needed: `cargo xtask test --full` installs it")?;
+            .context("the Debian package nginx is required; run `cargo xtask test --full` to install it")?;
         let nginx = Self {
             address,
             directory,
@@ -164,7 +163,7 @@ impl Nginx {
         };
         let began = Instant::now();
         while Wire::plain(address).await.is_err() {
-            ensure!(began.elapsed() < TIMEOUT, "nginx does not listen:\n{}", nginx.log());
+            ensure!(began.elapsed() < TIMEOUT, "nginx is not listening:\n{}", nginx.log());
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         Ok(nginx)
@@ -175,7 +174,8 @@ impl Nginx {
     }
 }
 
-/// A complete configuration with these servers. The one process ends with its test, and writes only below its directory.
+/// Wraps `servers` in a complete configuration for a single foreground process, which exits with the test and writes
+/// only inside its own directory.
 fn in_one_process(servers: &str) -> String {
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = paths.map(|name| format!("{name}_temp_path {name};\n")).concat();

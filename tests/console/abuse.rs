@@ -1,4 +1,4 @@
-//! Senders that flood, and held messages of strangers: in the console, the API and the command line.
+//! Abuse handling through the admin console, API and CLI: flooding senders and held messages from strangers.
 
 use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
@@ -18,12 +18,12 @@ async fn log_in(fixture: &Fixture, address: &str) -> Result<Client> {
     client.map_err(|it| anyhow!("{it:?}"))
 }
 
-/// Sends a message to each address, and waits until the server has handled them.
+/// Sends a message to each JID and waits until the server has processed them.
 async fn write_to(client: &mut Client, addresses: impl IntoIterator<Item = String>) {
     for to in addresses {
         let message = format!("<message type='chat' to='{to}'><body>&lt;b&gt;Buy!</body></message>");
         client.send(message).await;
-        // A request keeps its place behind a message to the same address.
+        // The IQ acts as a barrier, because it cannot overtake a message to the same JID.
         client.ask("get", Some(&to), "<ping xmlns='urn:xmpp:ping'/>").await;
     }
 }
@@ -76,7 +76,7 @@ async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Re
         page.says(200, r#"name="remove_waiting" value="yes""#);
         ensure!(
             !page.body.contains("clean up: owner@"),
-            "nobody locks their own account"
+            "administrators must not be offered a lock on their own account"
         );
         let fields = [("remove_waiting", "yes"), ("back", "/reports")];
         let stopped = owner.post("/abuse", &format!("/accounts/{bob}/lock"), &fields);
@@ -117,7 +117,7 @@ async fn administrators_set_the_policy_and_only_owners_read_what_is_held() -> Re
         owner.get("/audit?act=account.held.read").says(200, &bob);
         ensure!(fixture.hearth(&["stranger", "read", &alice, &bob])?.contains("<b>Buy!"));
 
-        // A form without a sender does not stand for all.
+        // Omitting the sender must not be interpreted as "all senders".
         chief.post("/", &format!("{page}/discard"), &[]).says(422, "Not done");
         let discarded = fixture.hearth(&["stranger", "discard", &alice, &carol])?;
         assert_eq!(discarded.trim(), "deleted 1 message");

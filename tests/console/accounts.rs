@@ -1,4 +1,4 @@
-//! The pages for accounts.
+//! Tests for the admin console's account pages.
 
 use std::time::Instant;
 
@@ -17,7 +17,7 @@ fn accounts(page: &Answer) -> Vec<String> {
     links.map(name).collect()
 }
 
-/// Follows the links to the next pages. Returns all accounts.
+/// Follows the pagination links from `first` and returns all listed accounts.
 fn all(browser: &mut Browser, first: &str) -> Vec<String> {
     let (mut found, mut path) = (Vec::new(), first.to_owned());
     loop {
@@ -29,7 +29,7 @@ fn all(browser: &mut Browser, first: &str) -> Vec<String> {
     }
 }
 
-/// Address of the link to the next or the previous page.
+/// Returns the URL of the pagination link whose `rel` is `relation`.
 fn link(page: &Answer, relation: &str) -> Option<String> {
     let (before, _) = page.body.split_once(&format!("\" rel=\"{relation}\""))?;
     Some(before.rsplit_once("href=\"").unwrap().1.replace("&#38;", "&"))
@@ -39,7 +39,7 @@ fn link(page: &Answer, relation: &str) -> Option<String> {
 fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    // With a Cyrillic і.
+    // "alice" with a Cyrillic і.
     const ALIKE: &str = "al\u{456}ce";
     let fields = [("name", ALIKE), ("host", DOMAIN), ("password", PASSWORD)];
     assert!(
@@ -67,7 +67,7 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
     owner
         .post("/", "/accounts/new", &confirmed)
         .confirms(&format!("/accounts/al%D1%96ce@{DOMAIN}"), "The account was created.");
-    // After another error, the confirmation stays ticked.
+    // The confirmation box stays checked when a different field fails validation.
     let short = [&confirmed[..2], &[("password", "x"), ("lookalike", "meant")]].concat();
     owner
         .post("/", "/accounts/new", &short)
@@ -75,7 +75,7 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
         .says(422, "value=\"meant\" checked>");
     let new = json!({ "jid": format!("\u{430}lice@{DOMAIN}"), "password": PASSWORD, "allow_lookalike": true });
     program.post("/accounts", &new).is(201);
-    // The property applies at once.
+    // The property takes effect immediately.
     let other = json!({ "jid": format!("\u{430}l\u{456}ce@{DOMAIN}"), "password": PASSWORD });
     program.post("/accounts", &other).is(409);
     fixture.hearth(&["property", "set", "accounts.reject_lookalikes", "false"])?;
@@ -99,7 +99,7 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
     assert_eq!(
         all(&mut owner, "/accounts?text=user&order=made"),
         expected,
-        "they were created in this order"
+        "accounts must be listed in creation order"
     );
     assert_eq!(all(&mut owner, "/accounts?text=user01").len(), 10);
     let mut page = owner.get("/accounts?text=user&size=25");
@@ -108,8 +108,8 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
     }
     assert_eq!(accounts(page.says(200, "51–75 of 120")), expected[50..75]);
 
-    // The latest login comes first, and each account is listed once. A login is written with a short delay; an account
-    // that moves to the first page while the second one is read would be on neither.
+    // The most recent login sorts first, and each account is listed once. Logins are recorded asynchronously, so wait
+    // for the write: an account that moved to the first page during pagination would be skipped.
     let (last_first, began) = ("/accounts?host=localhost&order=login&direction=down", Instant::now());
     while accounts(&owner.get(last_first)).first().map(String::as_str) != Some("owner") {
         assert!(began.elapsed() < TIMEOUT, "the owner's login is not in the list");

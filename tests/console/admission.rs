@@ -27,7 +27,7 @@ fn login_rule_applies_to_portal_logins_and_existing_cookies() -> Result<()> {
 
     portal_login(&mut fixture.guest()?).says(401, "only from the office");
     assert_eq!(alice.post_raw("/account/export", &[("csrf", &csrf)]).status, 401);
-    // The server's own machine keeps its access to the console.
+    // Connections from the local machine can still reach the admin console.
     fixture.logged_in("owner");
     Ok(())
 }

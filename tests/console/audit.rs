@@ -1,4 +1,4 @@
-//! The audit log: each action has one entry, whether done in the console, by API or by command.
+//! The audit log must record each action exactly once, whether it came from the admin console, the API or the CLI.
 
 use anyhow::Result;
 use tests::support::process::DOMAIN;
@@ -8,7 +8,7 @@ use crate::{
     fixture::{Fixture, PASSWORD},
 };
 
-/// The entries on an audit page: action, target and outcome.
+/// Extracts the action, target and outcome of each entry on an audit log page.
 fn entries(page: &Answer) -> Vec<(String, String, String)> {
     let rows = page.body.split("data-label=\"When\"").skip(1);
     let between = |text: &str, from: &str, to: &str| {
@@ -88,7 +88,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     );
     assert!(
         !after.body.contains("geheim") && !after.body.contains(PASSWORD),
-        "no password is recorded"
+        "passwords must not be recorded"
     );
     for words in ["from 127.0.0.1", "local:", "locally on", "by hand", "77"] {
         assert!(after.body.contains(words), "{words} is missing: {}", after.body);

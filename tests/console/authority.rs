@@ -1,4 +1,4 @@
-//! A certificate authority for tests, made with the OpenSSL command line, which shares no code with the server.
+//! A test CA built on the OpenSSL CLI, which shares no code with the server.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -8,24 +8,24 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 
-/// A root and an intermediate authority.
+/// A root CA and an intermediate CA, which signs the leaf certificates.
 pub(crate) struct Authority {
     folder: TempDir,
 }
 
-/// An issued certificate, in PEM.
+/// An issued certificate in PEM format.
 #[derive(Debug, Clone)]
 pub(crate) struct Issued {
-    /// The certificate alone.
+    /// The leaf certificate.
     pub(crate) certificate: String,
-    /// The certificate and the intermediate one.
+    /// The leaf certificate followed by the intermediate.
     pub(crate) chain: String,
-    /// The private key; empty if the authority only signed a request.
+    /// The private key, or empty if the certificate was issued for a CSR.
     pub(crate) key: String,
 }
 
 const DAYS: i64 = 90;
-/// Configuration of OpenSSL for revocation lists.
+/// OpenSSL configuration for generating CRLs.
 const REVOCATION_LIST: &str = "[ca]
 default_ca=list
 [list]
@@ -56,36 +56,36 @@ impl Authority {
         Ok(it)
     }
 
-    /// Path of the root certificate.
+    /// Returns the path to the root certificate.
     pub(crate) fn root(&self) -> PathBuf {
         self.folder.path().join("root.crt")
     }
 
-    /// Issues a certificate for these domains.
+    /// Issues a certificate for `domains` with a new key.
     pub(crate) fn issue(&self, domains: &[&str]) -> Result<Issued> {
         self.issue_for(domains, DAYS)
     }
 
-    /// Issues a certificate for this many days. A negative number makes an expired one.
+    /// Issues a certificate that is valid for `days`. A negative value yields an expired certificate.
     pub(crate) fn issue_for(&self, domains: &[&str], days: i64) -> Result<Issued> {
         self.key("leaf")?;
         self.openssl("req -new -key leaf.key -subj /CN=leaf -out leaf.csr")?;
         self.signed(domains, days, &self.read("leaf.key")?)
     }
 
-    /// Signs a certificate signing request.
+    /// Issues a certificate for a PEM-encoded CSR.
     pub(crate) fn sign(&self, request: &str) -> Result<Issued> {
         let names = self.requested_names(request)?;
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         self.signed(&names, DAYS, "")
     }
 
-    /// Saves a signing request as `leaf.csr`, and returns its DNS names.
+    /// Saves a CSR as `leaf.csr` and returns its DNS names.
     pub(crate) fn requested_names(&self, request: &str) -> Result<Vec<String>> {
         self.write("leaf.csr", request)?;
         let text = self.openssl("req -in leaf.csr -noout -text -verify")?;
         let names = text.lines().find(|line| line.contains("DNS:"));
-        let names = names.with_context(|| format!("the request has no names: {text}"))?;
+        let names = names.with_context(|| format!("CSR has no DNS names: {text}"))?;
         Ok(names
             .split(',')
             .map(|name| name.trim().trim_start_matches("DNS:").to_owned())
@@ -107,7 +107,7 @@ impl Authority {
         })
     }
 
-    /// Revokes the certificate of the root with this serial number, on 2026-03-01. Returns the file with the list.
+    /// Generates a root CRL that lists `serial` as revoked on 2026-03-01, and returns its path.
     pub(crate) fn revoke(&self, serial: &str) -> Result<PathBuf> {
         let revoked = format!("R\t400101000000Z\t260301000000Z\t{serial}\tunknown\t/CN=leaf\n");
         self.write("index.txt", &revoked)?;
@@ -124,14 +124,14 @@ impl Authority {
         Ok(())
     }
 
-    /// SHA-256 fingerprint of a certificate, in the format of the pages.
+    /// Returns a certificate's SHA-256 fingerprint, formatted as in the admin console.
     pub(crate) fn fingerprint(&self, certificate: &str) -> Result<String> {
         self.write("asked.crt", certificate)?;
         let output = self.openssl("x509 -in asked.crt -noout -fingerprint -sha256")?;
-        Ok(output.trim().split_once('=').context("a fingerprint")?.1.to_owned())
+        Ok(output.trim().split_once('=').context("no fingerprint in the openssl output")?.1.to_owned())
     }
 
-    /// Fingerprint of the certificate that a server presents for `host`, with direct TLS.
+    /// Connects with direct TLS and returns the fingerprint of the certificate served for `host`.
     pub(crate) fn served_fingerprint(&self, at: SocketAddr, host: &str) -> Result<String> {
         let presented = self.openssl(&format!("s_client -connect {at} -servername {host} -showcerts"))?;
         self.fingerprint(&presented)
@@ -151,7 +151,7 @@ impl Authority {
             .current_dir(self.folder.path())
             .stdin(Stdio::null())
             .output()
-            .context("openssl is needed for this test")?;
+            .context("this test requires openssl")?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "openssl {words}: {errors}");
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())

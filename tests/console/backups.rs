@@ -1,4 +1,4 @@
-//! The page of backups, and the restore of one account.
+//! Tests for the backups page and for restoring a single account.
 
 use anyhow::{Result, ensure};
 use tests::support::process::DOMAIN;
@@ -61,9 +61,10 @@ fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
     Ok(())
 }
 
-/// Part of a test that has a running cluster: one server uses a backup that only another one has.
+/// Checks that a node can verify and restore a backup stored only on a peer. Called from a test that already has a
+/// running cluster.
 pub(crate) fn use_a_backup_of_another_server(fleet: &Fleet) -> Result<()> {
-    // Another directory for each process, as on separate machines.
+    // Resolves to a different directory in each process, as if the nodes ran on separate machines.
     const DIRECTORY: &str = "/proc/self/cwd/own-backups";
     let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
     let (home, gone) = (fleet.servers[0].home(), format!("gone@{DOMAIN}"));

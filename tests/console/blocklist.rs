@@ -1,4 +1,4 @@
-//! The block list of the server: from a user's report to the console, the API and the command line.
+//! The server-wide blocklist, from a user's report through the admin console, API and CLI.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
         assert_eq!(program.get("/blocklist/flood.example").json()["is_blocked"], false);
         assert!(
             fixture.hearth(&["s2s", "unblock", "friend@spam.example"]).is_err(),
-            "it is an exemption"
+            "unblocking must not remove an exemption"
         );
         fixture.hearth(&["s2s", "block", "flood.example"])?;
         fixture.hearth(&["s2s", "unblock", "flood.example"])?;

@@ -1,4 +1,4 @@
-//! A BOSH session of the user `bob`, with hand-written requests.
+//! A minimal BOSH client for the user `bob`, built from handwritten requests.
 
 use protocol::{ns, sasl::payload, stream::tree};
 use tests::support::process::DOMAIN;
@@ -20,7 +20,7 @@ impl BoshSession {
     /// Full JID of the session.
     pub(crate) const JID: &str = "bob@localhost/web";
 
-    /// Logs in as a web page with this origin does.
+    /// Logs in as a web page served from `origin` would.
     pub(crate) fn log_in(mut browser: Browser, origin: &str) -> Self {
         let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' ver='1.6'/>", ns::BOSH);
         let opened = browser.send("POST", "/http-bind", &[("Origin", origin)], &first);
@@ -42,13 +42,13 @@ impl BoshSession {
         session
     }
 
-    /// Sends a stanza, and waits for the next ones.
+    /// Sends a stanza and returns the response that carries the next incoming stanzas.
     pub(crate) fn send(&mut self, stanza: &str) -> Answer {
         let body = self.next("", stanza);
         self.post(&body)
     }
 
-    /// Body of the next request.
+    /// Builds the `<body/>` wrapper for the next request and advances the request ID.
     pub(crate) fn next(&mut self, attributes: &str, stanza: &str) -> String {
         self.rid += 1;
         let Self { sid, rid, .. } = self;
@@ -58,7 +58,7 @@ impl BoshSession {
         )
     }
 
-    /// Sends the body of a request.
+    /// Posts a prebuilt request body.
     pub(crate) fn post(&mut self, body: &str) -> Answer {
         self.browser
             .send("POST", "/http-bind", &[("Origin", &self.origin)], body)

@@ -1,4 +1,4 @@
-//! A minimal browser: keeps cookies, and gives tests control over every byte of a request.
+//! A minimal HTTP client that stores cookies and gives tests control over every byte of a request.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// Timeout for an answer.
+/// Read timeout for responses.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A browser with a cookie jar for one server.
@@ -26,7 +26,7 @@ pub(crate) struct Answer {
 }
 
 impl Browser {
-    /// A browser that is not logged in.
+    /// Creates a browser with an empty cookie jar.
     pub(crate) fn new(address: SocketAddr) -> Self {
         Self {
             address,
@@ -38,13 +38,13 @@ impl Browser {
         self.send("GET", path, &[], "")
     }
 
-    /// Sends exactly these fields as a form.
+    /// Submits a form with exactly these fields, without adding a CSRF token.
     pub(crate) fn post_raw(&mut self, path: &str, fields: &[(&str, &str)]) -> Answer {
         let form = "application/x-www-form-urlencoded";
         self.send("POST", path, &[("Content-Type", form)], &encoded(fields))
     }
 
-    /// Sends a form with these fields and the CSRF token of the page `from`.
+    /// Submits a form to `path`, adding the CSRF token fetched from the page `from`.
     pub(crate) fn post(&mut self, from: &str, path: &str, fields: &[(&str, &str)]) -> Answer {
         let csrf = self.get(from).field("csrf");
         self.post_raw(path, &[&[("csrf", csrf.as_str())], fields].concat())
@@ -81,7 +81,7 @@ impl Browser {
     }
 }
 
-/// Sends bytes and reads the response to its end.
+/// Sends a raw request and reads the response until the connection closes.
 pub(crate) fn exchange(address: SocketAddr, request: &[u8]) -> Answer {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -103,7 +103,7 @@ pub(crate) fn percent(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-/// Decodes a value of a query string.
+/// Decodes a query string value.
 fn decoded(value: &str) -> String {
     let value = value.replace('+', " ");
     percent_decode_str(&value).decode_utf8().unwrap().into_owned()
@@ -120,7 +120,7 @@ impl Answer {
             headers: headers
                 .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
                 .collect(),
-            // An address has places where it may break. They are no text.
+            // Strip the line break hints that the console inserts into JIDs.
             body: body.replace("<wbr>", ""),
         }
     }
@@ -130,14 +130,14 @@ impl Answer {
         found.map_or("", |(_, value)| value)
     }
 
-    /// Value of the first form field with this name, or an empty text.
+    /// Returns the value of the first form field called `name`, or an empty string.
     pub(crate) fn field(&self, name: &str) -> String {
         let begin = format!("name=\"{name}\" value=\"");
         let found = self.body.split_once(&begin).and_then(|(_, rest)| rest.split_once('"'));
         found.map_or_else(String::new, |(value, _)| value.to_owned())
     }
 
-    /// Asserts the status, and that the body contains this text. A no-break space counts as a space.
+    /// Asserts the status code and that the body contains `words`. No-break spaces match ordinary spaces.
     #[track_caller]
     pub(crate) fn says(&self, status: u16, words: &str) -> &Self {
         assert!(
@@ -150,7 +150,7 @@ impl Answer {
         self
     }
 
-    /// Asserts a redirect to this path, where the console shows this notice.
+    /// Asserts a redirect to `place` that carries the confirmation message `notice`.
     #[track_caller]
     pub(crate) fn confirms(&self, place: &str, notice: &str) {
         let location = self.header("location");
@@ -165,7 +165,7 @@ impl Answer {
         );
     }
 
-    /// Asserts a redirect to this path.
+    /// Asserts a 303 redirect to `place`.
     #[track_caller]
     pub(crate) fn redirects_to(&self, place: &str) {
         let location = self.header("location");

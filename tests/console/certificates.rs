@@ -1,4 +1,4 @@
-//! Certificates: import, requests and renewal. New ones are used without a restart.
+//! Certificate import, CSRs and renewal. New certificates must take effect without a restart.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -51,7 +51,7 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
     let print = authority.fingerprint(&issued.certificate)?;
     assert_ne!(authority.served_fingerprint(clients, DOMAIN)?, print);
 
-    // Uploaded as files. The certificate itself says for which hosts it is.
+    // Upload as files. The hosts are inferred from the certificate.
     let files = [("chain-file", issued.chain.as_str()), ("key-file", issued.key.as_str())];
     send_parts(&mut owner, IMPORT, &files)
         .confirms("/certificates", "The certificate is installed. New connections use it.");
@@ -60,7 +60,7 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
     assert_ne!(
         authority.served_fingerprint(clients, OTHER)?,
         print,
-        "the certificate is not for this host"
+        "the certificate must not be served for other hosts"
     );
     let list = owner.get("/certificates");
     list.says(200, "CN=Test-Middle")
@@ -72,7 +72,7 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
         .says(200, "ECDSA P-256")
         .says(200, "*.localhost");
 
-    // The audit log has the import, but the key appears nowhere.
+    // The import is audited, but the private key must not appear anywhere.
     owner.get("/audit?act=certificate").says(200, &print);
     let secret: String = issued.key.lines().nth(1).unwrap().to_owned();
     for path in [
@@ -100,7 +100,7 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
     let print = authority.fingerprint(&next.certificate)?;
     assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
     let before = fs::read_to_string(stored.with_file_name("localhost.previous.pem"))?;
-    assert!(before.contains(&secret), "the replaced certificate is kept");
+    assert!(before.contains(&secret), "the replaced certificate must be kept");
     Ok(())
 }
 
@@ -175,7 +175,7 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
         let error_id = format!("id=\"{field}-error\">");
         assert!(
             answer.body.contains(&error_id),
-            "{words}: not beside {field}: {}",
+            "{words}: error not shown at {field}: {}",
             answer.body
         );
         assert!(!answer.body.contains(good.key.lines().nth(1).unwrap()), "{words}");
@@ -270,7 +270,7 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
     assert!(!owner.get("/certificates").body.contains("signing request pending"));
     assert!(!key.exists());
 
-    // Renewal with the same key: the authority signs the same request again.
+    // Renew with the same key by having the CA sign the same CSR again.
     let again = authority.sign(request)?;
     import(&mut owner, &again).confirms("/certificates", "The certificate is installed. New connections use it.");
     let print = authority.fingerprint(&again.certificate)?;
@@ -279,7 +279,7 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
         print
     );
 
-    // Back to a self-signed certificate.
+    // Revert to a self-signed certificate.
     owner
         .post(&page, &format!("{page}/self-signed"), &[])
         .says(422, "tick the box");
@@ -351,7 +351,7 @@ fn a_configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
     let line = |list: &str, host: &str| list.lines().find(|line| line.starts_with(host)).unwrap().to_owned();
     assert!(
         line(&list, DOMAIN).contains("valid for 8"),
-        "its chain ends at a trusted root: {list}"
+        "the chain must end at a trusted root: {list}"
     );
     assert!(line(&list, OTHER).contains("no certificate for this host"), "{list}");
 
@@ -379,7 +379,7 @@ fn a_configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
         authority.fingerprint(&named.certificate)?
     );
 
-    // When the configured file is replaced, the server loads the new certificate by itself.
+    // The server reloads the configured files automatically when they change.
     let renewed = authority.issue(&[DOMAIN])?;
     fs::write(&key, &renewed.key)?;
     fs::write(&chain, &renewed.chain)?;
@@ -397,7 +397,7 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
     let mut owner = fleet.logged_in(0);
     assert!(
         !owner.get(IMPORT).body.contains("On all servers"),
-        "the servers are not a cluster yet"
+        "the option must be hidden until clustering is enabled"
     );
     fleet.servers[0].home().hearth(&["cluster", "enable"], "")?;
     until(&mut owner, "/cluster", "3 members", Duration::from_secs(30))?;
@@ -420,7 +420,7 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
         assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
     }
 
-    // Each server installs the stored copy, too. That must not come after the next step.
+    // Each node also installs the copy stored in the database. Wait for that, or it would race with the next step.
     for server in &fleet.servers {
         tests::support::monitoring::until(|| {
             let log = fs::read_to_string(server.home().log_file())?;
@@ -429,7 +429,7 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
         })?;
     }
 
-    // The certificate of another server can be seen and replaced from here.
+    // A peer's certificate can be viewed and replaced through this node.
     let (_, link) = list.body.split_once("href=\"/certificates?node=").unwrap();
     let node = link.split('"').next().unwrap();
     let page = format!("/certificates/host/{DOMAIN}?node={node}");

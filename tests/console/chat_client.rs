@@ -1,4 +1,4 @@
-//! Steps of a user on the chat page, in a real browser.
+//! Helpers that drive the web client in a real browser.
 
 use std::{fs, time::Instant};
 
@@ -11,12 +11,12 @@ use crate::{
     fixture::{PASSWORD, POLL_INTERVAL},
 };
 
-/// A browser on the chat page, and the address of the user who is logged in there.
+/// A browser that shows the web client, and the JID of its logged-in user.
 pub(crate) type Chatter<'a> = (&'a Chromium, &'a str);
 
 const ROOM_FIELD: &str = "converse-add-muc-modal input[name=chatroom]";
 
-/// The first person adds the second one, who accepts. Then each sees the other online, and their chat is open.
+/// Has the first user add the second, who accepts. On return, each sees the other online and their chat is open.
 pub(crate) async fn become_contacts([(asker, asker_jid), (asked, asked_jid)]: [Chatter<'_>; 2]) -> Result<()> {
     asker.click(".dropdown--contacts .dropdown-toggle").await?;
     asker.click(".add-contact").await?;
@@ -38,20 +38,19 @@ pub(crate) async fn become_contacts([(asker, asker_jid), (asked, asked_jid)]: [C
     Ok(())
 }
 
-/// Each of two people sends a picture in their open chat. Both see both pictures.
+/// Has each user send an image in their open chat, and checks that both see both images.
 pub(crate) async fn exchange_pictures([first, second]: [Chatter<'_>; 2]) -> Result<()> {
     for ((sender, _), (recipient, jid), name) in [(first, second, "rose.png"), (second, first, "moon.png")] {
         sender.send_picture(jid, name).await?;
-        sender.until_picture(name).await.context("the sender")?;
-        recipient.until_picture(name).await.context("the recipient")?;
+        sender.until_picture(name).await.context("in the sender's browser")?;
+        recipient.until_picture(name).await.context("in the recipient's browser")?;
     }
     Ok(())
 }
 
-/// The first person creates a room by a plain name. The second one finds it, and enters it by its address. They write,
-/// and share a picture.
+/// Has the first user create a room by name and the second find it and join by JID. They then chat and share an image.
 pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -> Result<()> {
-    let (_, domain) = jid.split_once('@').context("an account has a domain")?;
+    let (_, domain) = jid.split_once('@').context("JID has no localpart")?;
     let room = format!("garden@conference.{domain}");
     owner.name_room("Garden").await?;
     owner.enter_room().await?;
@@ -60,7 +59,7 @@ pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -
     owner.until("Who is there?").await?;
 
     guest.name_room("gard").await?;
-    guest.until(&room).await.context("the dialog suggests the room")?;
+    guest.until(&room).await.context("the dialog did not suggest the room")?;
     guest.type_once_possible(ROOM_FIELD, &room).await?;
     guest.enter_room().await?;
     guest.say(&room, "A friend").await?;
@@ -72,23 +71,23 @@ pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -
     guest.until_picture("tree.png").await
 }
 
-/// Selector for the chat with a user or a room.
+/// Returns the CSS selector for the chat with a user or room.
 fn view(jid: &str) -> String {
     format!(":is(converse-chat, converse-muc)[jid='{jid}']")
 }
 
 impl Chromium {
-    /// Logs in on the chat page, which has the user's address already.
+    /// Logs in to the web client, whose form must be prefilled with `jid`.
     pub(crate) async fn log_in_to_chat(&self, jid: &str) -> Result<()> {
         self.until_selector("#converse-login-password").await?;
         let field = "return document.getElementById('converse-login-jid').value";
         let name = self.page.execute(field, Vec::new()).await?;
-        ensure!(name == json!(jid), "the name is {name}");
+        ensure!(name == json!(jid), "unexpected prefilled JID: {name}");
         self.type_once_possible("#converse-login-password", PASSWORD).await?;
         self.click("#converse-login [type=submit]").await
     }
 
-    /// Sends a message in the chat with this user or room, which is open or about to open.
+    /// Sends a message to a user or room whose chat is open or about to open.
     pub(crate) async fn say(&self, jid: &str, text: &str) -> Result<()> {
         let field = format!("{} .chat-textarea", view(jid));
         let enter = char::from(Key::Enter);
@@ -101,7 +100,7 @@ impl Chromium {
             .await
     }
 
-    /// Opens the dialog for rooms, and types a name or an address into it.
+    /// Opens the join dialog and types a room name or JID.
     pub(crate) async fn name_room(&self, room: &str) -> Result<()> {
         self.show_lists().await?;
         self.click("converse-rooms-list .dropdown-toggle").await?;
@@ -109,12 +108,12 @@ impl Chromium {
         self.type_once_possible(ROOM_FIELD, room).await
     }
 
-    /// Confirms the dialog for rooms, with the nickname that it offers.
+    /// Submits the join dialog with the suggested nickname.
     pub(crate) async fn enter_room(&self) -> Result<()> {
         self.click("converse-add-muc-modal [name=join]").await
     }
 
-    /// Answers the question about a new room with `private` or `public`, and waits until that is saved.
+    /// Chooses `private` or `public` in the prompt for a new room and waits until the choice is saved.
     pub(crate) async fn choose_room_access(&self, access: &str) -> Result<()> {
         self.click(&format!(".room-access [value={access}]")).await?;
         self.until_room_access_saved().await
@@ -134,7 +133,7 @@ impl Chromium {
         self.until_selector("body:not(:has(converse-muc-invite-modal))").await
     }
 
-    /// Shows the lists of rooms and contacts. On a phone, an open chat covers them.
+    /// Navigates back to the room and contact lists, which an open chat covers on a phone.
     async fn show_lists(&self) -> Result<()> {
         for back in self.page.find_all(Locator::Css("converse-controlbox-navback")).await? {
             if back.is_displayed().await? {
@@ -144,7 +143,7 @@ impl Chromium {
         Ok(())
     }
 
-    /// Sends a picture with this file name in the open chat with this user or room.
+    /// Uploads an image called `name` in the open chat with a user or room.
     async fn send_picture(&self, jid: &str, name: &str) -> Result<()> {
         let file = self.directory.path().join(name);
         fs::write(&file, self.page.screenshot().await?)?;
@@ -154,21 +153,21 @@ impl Chromium {
         Ok(field.send_keys(&file.display().to_string()).await?)
     }
 
-    /// Waits until a message shows the picture with this file name, and the browser has loaded it.
+    /// Waits until the image called `name` appears in a message and has loaded.
     async fn until_picture(&self, name: &str) -> Result<()> {
         let is_loaded = "return document.querySelector(arguments[0])?.naturalWidth > 0";
         let picture = json!(format!("img.chat-image[src$='/{name}']"));
         let began = Instant::now();
         while self.page.execute(is_loaded, vec![picture.clone()]).await? != json!(true) {
             if began.elapsed() > TIMEOUT {
-                bail!("{name} is not shown; text of the page:\n{}", self.text().await?);
+                bail!("{name} did not appear; page text:\n{}", self.text().await?);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Types into a field as soon as it is there and visible.
+    /// Types into a field as soon as it exists and is visible.
     async fn type_once_possible(&self, field: &str, text: &str) -> Result<()> {
         let began = Instant::now();
         while let Err(error) = self.type_into(field, text).await {

@@ -1,5 +1,5 @@
-//! The chat page: its files and links, and the client (Converse.js) in a real browser. `wizard` has the way to it from
-//! the first start.
+//! Tests for the web client: its static files and links, and Converse.js in a real browser. `wizard` covers the path
+//! from first start to first chat.
 
 use std::{
     fs,
@@ -30,12 +30,12 @@ use crate::{
     invite_page::account,
 };
 
-/// Variable that names the directory with the client.
+/// Environment variable for the web client's directory.
 const DIRECTORY: &str = "HEARTH_HTTP__WEB_CLIENT_DIRECTORY";
-/// Header of browsers when they open a page.
+/// The `Accept` header that browsers send when navigating.
 const HTML: (&str, &str) = ("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8");
 
-/// Writes a package that looks like converse.js.
+/// Writes a stub of the Converse.js package.
 fn write_package(directory: &Path) -> Result<()> {
     fs::write(
         directory.join("package.json"),
@@ -102,7 +102,7 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
     Ok(())
 }
 
-/// The password with which the chat page logs this browser in, if it has one.
+/// Returns the password that the web client uses to log this browser in automatically, if any.
 fn chat_password(browser: &mut Browser) -> Option<String> {
     let page = browser.get("/chat");
     let (_, rest) = page.body.split_once("data-password=\"")?;
@@ -125,23 +125,23 @@ fn a_ticket_from_the_console_opens_the_chat_once_and_only_after_a_recent_passwor
     let (mut browser, mut thief) = (fixture.guest()?, fixture.guest()?);
     let as_cookie = format!("hearth-user={ticket}");
     let page = thief.send("GET", "/chat", &[("Cookie", &as_cookie)], "");
-    assert!(!page.body.contains("data-password"), "a ticket is no login");
+    assert!(!page.body.contains("data-password"), "a ticket must not work as a login cookie");
     browser.post_raw("/account/ticket", &[("ticket", &ticket)]);
     thief.post_raw("/account/ticket", &[("ticket", &ticket)]);
     assert_eq!(chat_password(&mut thief), None);
-    let password = chat_password(&mut browser).context("the first browser is logged in")?;
+    let password = chat_password(&mut browser).context("the first browser is not logged in")?;
     browser.post_raw("/account/ticket", &[("ticket", &ticket_of(&mut console))]);
     assert_eq!(
         chat_password(&mut browser).as_ref(),
         Some(&password),
-        "no second device"
+        "a second ticket must not create another device"
     );
 
     let reader = format!("reader@{DOMAIN}");
     assert_eq!(
         fixture.stranger().log_in(&reader, &password).status,
         401,
-        "it is for chat only"
+        "the chat password must not work for the admin console"
     );
     browser
         .post("/account", "/account/logout", &[])
@@ -154,7 +154,7 @@ fn a_ticket_from_the_console_opens_the_chat_once_and_only_after_a_recent_passwor
     assert_eq!(
         chat_password(&mut browser),
         None,
-        "it ends with the logins of the console"
+        "logging out everywhere must also end the chat login"
     );
 
     let mut console = fixture.logged_in("reader");
@@ -230,13 +230,13 @@ fn unknown_addresses_have_a_page_for_browsers_and_a_text_for_programs() -> Resul
     Ok(())
 }
 
-/// Checks that the client is there. Servers find it by themselves.
+/// Checks that the web client is installed where the server finds it by default.
 pub(crate) fn require_client() -> Result<()> {
     testenv::Prerequisite::WebClient.require()?;
     tools::installed("../share/hearth/web-client/package.json").map(drop)
 }
 
-/// A way to the server by another port, like an ssh tunnel. A test can cut it.
+/// A TCP forwarder that exposes the server on another port, like an SSH tunnel, and whose connections a test can cut.
 struct Network {
     address: SocketAddr,
     cut: watch::Sender<()>,
@@ -256,7 +256,7 @@ impl Network {
         Ok(Self { address, cut })
     }
 
-    /// Ends all connections. New ones are possible.
+    /// Closes all current connections while still accepting new ones.
     fn cut(&self) {
         self.cut.send_replace(());
     }
@@ -273,14 +273,14 @@ async fn relay(mut browser: TcpStream, server: SocketAddr, mut cut: watch::Recei
 }
 
 impl Fixture {
-    /// Full JID and time of login of the only session of this user.
+    /// Returns the full JID and bind time of a user's only session.
     fn session_of(&self, name: &str) -> Result<(Value, Value)> {
         let sessions: Value = serde_json::from_str(&self.hearth(&["session", "list", "--json"])?)?;
         let is_theirs = |row: &&Value| {
             let jid = row["jid"].as_str().unwrap_or_default();
             jid.starts_with(&format!("{name}@"))
         };
-        let mut found = sessions.as_array().context("a list")?.iter().filter(is_theirs);
+        let mut found = sessions.as_array().context("session list is not an array")?.iter().filter(is_theirs);
         let session = found.next().with_context(|| format!("{name} has no session"))?;
         ensure!(found.next().is_none(), "{name} has several sessions: {sessions}");
         Ok((session["jid"].clone(), session["bound_at"].clone()))
@@ -306,7 +306,7 @@ async fn the_client_resumes_its_session_after_a_cut_and_after_a_reload() -> Resu
     other.available().await;
     let message = |text: &str| format!("<message type='chat' to='{juliet}'><body>{text}</body></message>");
 
-    let network = Network::to(addresses.http.context("a listener")?).await?;
+    let network = Network::to(addresses.http.context("no HTTP listener")?).await?;
     let browser = Chromium::start().await?;
     let page = format!("http://{}/chat?user={juliet}&with={alice}", network.address);
     browser.open(&page).await?;
@@ -330,7 +330,7 @@ async fn the_client_resumes_its_session_after_a_cut_and_after_a_reload() -> Resu
     };
     other.receive(is_last).await;
     let after = block_in_place(|| fixture.session_of("juliet"))?;
-    ensure!(before == after, "there is a new session: {before:?}, then {after:?}");
+    ensure!(before == after, "session was replaced instead of resumed: {before:?}, then {after:?}");
     browser.end().await
 }
 
@@ -339,11 +339,11 @@ async fn people_at_different_origins_meet_in_a_room_and_see_each_others_pictures
     require_client()?;
     let fixture = block_in_place(Fixture::start)?;
     let addresses = fixture.server.addresses();
-    let tunnel = Network::to(addresses.http.context("a listener")?).await?;
-    let with_tls = https(addresses.http_tls.context("a listener with TLS")?);
+    let tunnel = Network::to(addresses.http.context("no HTTP listener")?).await?;
+    let with_tls = https(addresses.http_tls.context("no HTTPS listener")?);
     let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
 
-    // Alice's browser cannot open the links that Bob sends.
+    // Alice's browser does not trust the certificate, so it cannot open Bob's links directly.
     let hers = Chromium::start().await?;
     let refused = hers.open(&with_tls).await.and(hers.text().await);
     let refused = refused.unwrap_or_else(|error| error.to_string());
@@ -474,7 +474,7 @@ async fn a_long_contact_list_costs_no_request_write_or_row_for_each_contact() ->
     browser.until("Good evening").await?;
     let counts = browser.page.execute("return counts", Vec::new()).await?;
     for name in ["vcards", "writes"] {
-        let count = usize::try_from(counts[name].as_u64().context("a number")?)?;
+        let count = usize::try_from(counts[name].as_u64().context("counter is not a number")?)?;
         ensure!(count < CONTACTS / 2, "{counts}");
     }
     browser.end().await
@@ -498,7 +498,7 @@ fn a_slot_has_the_origin_of_the_page_unless_that_is_another_site_or_there_is_a_p
     let fixture = Fixture::start()?;
     let own = own_origin(&fixture)?;
     check(&fixture, &own, &own)?;
-    let with_tls = https(fixture.server.addresses().http_tls.context("a listener with TLS")?);
+    let with_tls = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
     check(&fixture, "https://evil.example", &with_tls)?;
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PUBLIC_URL", PUBLIC)?;
     check(&fixture, &own_origin(&fixture)?, PUBLIC)

@@ -1,8 +1,8 @@
-//! A real Chromium. `every_page` checks the layout and accessibility of all pages, and `keyboard` their use
-//! without a mouse.
+//! Drives a real Chromium through WebDriver. `every_page` uses it to check layout and accessibility, and `keyboard` to
+//! check keyboard navigation.
 //!
-//! A page that fails a check is saved as a picture in `target/tmp/console`. With the environment variable
-//! `HEARTH_SCREENSHOTS`, every checked page is saved.
+//! When a page fails a check, a screenshot is saved in `target/tmp/console`. Set `HEARTH_SCREENSHOTS` to save one of
+//! every checked page.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -29,15 +29,15 @@ use url::{ParseError, Url};
 
 use crate::fixture::PASSWORD;
 
-/// Timeout for a page to show something. Generous, because the machine may be busy.
+/// Timeout for content to appear, with headroom for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Returns the number of pixels by which the page, or the part of it that scrolls by itself, is too wide.
+/// Script that returns the horizontal overflow of the page or its scrollable main area, in pixels.
 const SURPLUS_WIDTH: &str = "
     const parts = Array.from(document.querySelectorAll('html, main'));
     return Math.max(...parts.map((it) => it.scrollWidth - it.clientWidth))";
-/// Returns the words of tables, headings, cards, labels and buttons that break over two lines. Words of more than 20
-/// characters may, and so may Chinese, which has no spaces.
+/// Script that returns the words that are split across lines in tables, headings, cards, labels and buttons. Words
+/// longer than 20 characters are exempt, as is Chinese, which has no spaces.
 const BROKEN_WORDS: &str = r"
     const broken = [];
     const places = 'th, td, dt, h1, h2, h3, label, legend, button, .topics a, .tiles li';
@@ -55,17 +55,18 @@ const BROKEN_WORDS: &str = r"
         }
     }
     return broken";
-/// Returns the labels of filters that are not in one element with their field: they could stand in different columns.
+/// Script that returns the filter labels that do not share a wrapper with their field and could end up in a different
+/// column.
 const TORN_LABELS: &str = "
     const labels = Array.from(document.querySelectorAll('.filter label'));
     return labels.filter((it) => !it.closest('.field')?.contains(it.control)).map((it) => it.textContent)";
-/// Returns everything that the content security policy of the page has blocked.
+/// Script that returns everything the page's content security policy has blocked.
 const BLOCKED: &str = "
     const observer = new ReportingObserver(() => {}, { types: ['csp-violation'], buffered: true });
     observer.observe();
     return observer.takeRecords().map((it) => `${it.body.effectiveDirective} ${it.body.blockedURL}`)";
 
-/// A chromedriver with one browser. Both end when this value is dropped.
+/// A chromedriver process and its browser. Both are terminated on drop.
 pub(crate) struct Chromium {
     pub(crate) page: Client,
     _driver: Driver,
@@ -85,7 +86,7 @@ impl Drop for Driver {
     }
 }
 
-/// Size, kind and colour scheme of a screen.
+/// An emulated viewport size, device type and color scheme.
 #[derive(Clone, Copy)]
 pub(crate) struct Screen {
     name: &'static str,
@@ -107,19 +108,19 @@ const fn screen(name: &'static str, width: u32, height: u32, is_phone: bool, is_
 
 pub(crate) const DESKTOP: Screen = screen("desktop.light", 1280, 900, false, false);
 pub(crate) const DARK_DESKTOP: Screen = screen("desktop.dark", 1280, 900, false, true);
-/// What the browser leaves of a screen that is 800 pixels high.
+/// The viewport that remains of an 800-pixel-high screen after subtracting the browser's UI.
 pub(crate) const LAPTOP: Screen = screen("laptop.light", 1280, 690, false, false);
 pub(crate) const PHONE: Screen = screen("phone.light", 390, 844, true, false);
-/// All screens. [`DESKTOP`] is the last one, so that a test continues on it after [`Chromium::check_layout`].
+/// The standard screens. [`DESKTOP`] comes last so that it stays active after [`Chromium::check_layout`].
 pub(crate) const SCREENS: &[Screen] = &[PHONE, screen("phone.dark", 390, 844, true, true), DARK_DESKTOP, DESKTOP];
 
 impl Chromium {
-    /// Starts a browser with the screen [`DESKTOP`]. Like that of a user, it refuses self-signed certificates.
+    /// Starts a browser with the [`DESKTOP`] screen. Like a user's browser, it rejects self-signed certificates.
     pub(crate) async fn start() -> Result<Self> {
         Self::start_in(home_directory()?).await
     }
 
-    /// Starts a browser that also trusts the self-signed certificate that this server has for [`DOMAIN`].
+    /// Starts a browser that also trusts the server's self-signed certificate for [`DOMAIN`].
     pub(crate) async fn start_trusting(server: &Server) -> Result<Self> {
         let directory = home_directory()?;
         let database = directory.path().join(".pki/nssdb");
@@ -147,9 +148,9 @@ impl Chromium {
         command.env("TMPDIR", directory.path());
         // The console follows the browser's language, which would otherwise be the desktop's.
         command.env("LANGUAGE", "en_US");
-        // The browser finds its trusted certificates there.
+        // Chromium reads its trust store from `$HOME/.pki/nssdb`.
         command.env("HOME", directory.path());
-        // If chromedriver chooses the port itself, another program may have it for IPv4.
+        // A port that chromedriver picks itself may already be in use for IPv4.
         let port = ports::free()?;
         command.arg(format!("--port={port}"));
         let driver = Guarded::spawn(&mut command, &log)?;
@@ -161,7 +162,7 @@ impl Chromium {
             ))
             .connect(&format!("http://127.0.0.1:{port}"))
             .await
-            .context("chromium does not start")?;
+            .context("failed to start chromium")?;
         Ok(Self {
             page,
             _driver: Driver(Some(driver)),
@@ -170,7 +171,7 @@ impl Chromium {
         })
     }
 
-    /// Number of things that the user has done: addresses opened, clicks, and texts sent with the Enter key.
+    /// Returns the number of user actions so far: URLs opened, clicks, and inputs submitted with Enter.
     pub(crate) fn actions(&self) -> usize {
         self.actions.load(Ordering::Relaxed)
     }
@@ -193,14 +194,14 @@ impl Chromium {
         Ok(())
     }
 
-    /// Clicks on an element as soon as it exists: the page may still be loading.
+    /// Clicks an element as soon as it exists, since the page may still be loading.
     pub(crate) async fn click(&self, what: &str) -> Result<()> {
         self.click_live(Locator::Css(what))
             .await
             .with_context(|| what.to_owned())
     }
 
-    /// Waits until the page contains this text. Returns how long that took.
+    /// Waits until the page contains `words` and returns the elapsed time.
     pub(crate) async fn until(&self, words: &str) -> Result<Duration> {
         let began = Instant::now();
         loop {
@@ -209,32 +210,31 @@ impl Chromium {
                 return Ok(began.elapsed());
             }
             if began.elapsed() > TIMEOUT {
-                bail!("{words:?} did not appear; text of the page:\n{text}");
+                bail!("{words:?} did not appear; page text:\n{text}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Opens a page.
     pub(crate) async fn open(&self, url: &str) -> Result<()> {
         self.count_action();
         self.page.goto(url).await?;
         Ok(())
     }
 
-    /// Waits until the page has an element that matches this selector.
+    /// Waits until an element matches `selector`.
     pub(crate) async fn until_selector(&self, selector: &str) -> Result<()> {
         let began = Instant::now();
         while self.page.find(Locator::Css(selector)).await.is_err() {
             if began.elapsed() > TIMEOUT {
-                bail!("{selector} did not appear; text of the page:\n{}", self.text().await?);
+                bail!("{selector} did not appear; page text:\n{}", self.text().await?);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Clicks on an element of a live page. Retries if an update replaces the element meanwhile.
+    /// Clicks an element, retrying if a live update replaces it in the meantime.
     pub(crate) async fn click_live(&self, what: Locator<'_>) -> Result<()> {
         self.count_action();
         let began = Instant::now();
@@ -259,7 +259,7 @@ impl Chromium {
     /// Asserts that the page has not violated its content security policy since it was opened.
     pub(crate) async fn check_policy(&self) -> Result<()> {
         let blocked = self.page.execute(BLOCKED, Vec::new()).await?;
-        ensure!(blocked == json!([]), "the policy has blocked {blocked}");
+        ensure!(blocked == json!([]), "content security policy violations: {blocked}");
         Ok(())
     }
 
@@ -271,16 +271,17 @@ impl Chromium {
         self.until("Overview").await.map(drop)
     }
 
-    /// Shows the page on each of these screens, without loading it again. Asserts that it is not wider than the screen,
-    /// that no word breaks over two lines, that labels stay with their fields, and that axe-core finds no accessibility
-    /// violation. The page stays on the last screen.
+    /// Renders the current page on each of `screens` without reloading it, and leaves the last one active.
+    ///
+    /// Asserts that the page has no horizontal overflow, that no word is split across lines, that labels stay with
+    /// their fields, and that axe-core reports no accessibility violations.
     pub(crate) async fn check_layout(&self, screens: &[Screen], name: &str) -> Result<()> {
         let axe = fs::read_to_string(tools::javascript()?.join("node_modules/axe-core/axe.min.js"))?;
         self.page.execute(&axe, Vec::new()).await?;
         let torn = self.page.execute(TORN_LABELS, Vec::new()).await?;
         ensure!(
             torn == json!([]),
-            "{name}: these labels are not with their fields: {torn}"
+            "{name}: labels detached from their fields: {torn}"
         );
         for screen in screens {
             let name = format!("{name}.{}", screen.name);
@@ -296,13 +297,13 @@ impl Chromium {
 
     async fn check_current_screen(&self) -> Result<()> {
         let surplus = self.page.execute(SURPLUS_WIDTH, Vec::new()).await?;
-        // A width can be rounded up.
+        // Allow one pixel for rounding.
         ensure!(
             surplus.as_i64().is_some_and(|surplus| surplus <= 1),
             "the page is {surplus} pixels too wide"
         );
         let broken = self.page.execute(BROKEN_WORDS, Vec::new()).await?;
-        ensure!(broken == json!([]), "these words break over two lines: {broken}");
+        ensure!(broken == json!([]), "words split across lines: {broken}");
         let found = self.violations().await?;
         ensure!(found.is_empty(), "{found:#?}");
         Ok(())
@@ -315,7 +316,7 @@ impl Chromium {
         Ok(())
     }
 
-    /// Shows the page on this screen, and waits until its style sheet has noticed.
+    /// Emulates `screen` and waits until the page's media queries reflect it.
     pub(crate) async fn emulate(&self, screen: Screen) -> Result<()> {
         let metrics = json!({
             "width": screen.width,
@@ -327,7 +328,7 @@ impl Chromium {
         let scheme = if screen.is_dark { "dark" } else { "light" };
         let features = json!([
             { "name": "prefers-color-scheme", "value": scheme },
-            // With transitions, the colours of the previous scheme would stay for a moment.
+            // Disable transitions, which would briefly keep the previous scheme's colors.
             { "name": "prefers-reduced-motion", "value": "reduce" },
         ]);
         self.devtools("Emulation.setEmulatedMedia", &json!({ "features": features }))
@@ -336,10 +337,10 @@ impl Chromium {
         let wait = "const [query, done] = [matchMedia(arguments[0]), arguments[1]]; \
                     if (query.matches) done(); else query.onchange = () => done()";
         let waited = self.page.execute_async(wait, vec![json!(query)]).await;
-        waited.map(drop).context("the browser does not show this screen")
+        waited.map(drop).context("failed to emulate the screen")
     }
 
-    /// Sends a command of the Chrome DevTools Protocol.
+    /// Sends a Chrome DevTools Protocol command.
     pub(crate) async fn devtools(&self, command: &'static str, parameters: &Value) -> Result<()> {
         let body = json!({ "cmd": command, "params": parameters }).to_string();
         self.page.issue_cmd(DevtoolsCommand { body }).await.context(command)?;
@@ -347,17 +348,17 @@ impl Chromium {
     }
 
     async fn violations(&self) -> Result<Vec<Value>> {
-        // Without the details of the rules that found nothing: collecting them takes time.
+        // Skip the details of passing rules, which are slow to collect.
         let run = "const done = arguments[0]; axe.run(document, { resultTypes: ['violations'] })\
                    .then((it) => done(it.violations), (it) => done([String(it)]))";
         let found = self.page.execute_async(run, Vec::new()).await?;
-        let found = found.as_array().context("axe-core returns a list")?.iter();
+        let found = found.as_array().context("axe-core did not return an array")?.iter();
         let short = |it: &Value| json!({ "id": it["id"], "help": it["help"], "nodes": it["nodes"][0]["html"] });
         Ok(found.map(short).collect())
     }
 }
 
-/// Command of the Chrome DevTools Protocol, which chromedriver passes on to the browser.
+/// A Chrome DevTools Protocol command, which chromedriver forwards to the browser.
 #[derive(Debug)]
 struct DevtoolsCommand {
     body: String,
@@ -386,14 +387,15 @@ fn capabilities(binary: &Path, profile: &Path) -> Map<String, Value> {
             "--remote-debugging-pipe",
             "--disable-background-networking",
             "--disable-component-update",
-            // The sandbox needs user namespaces and refuses root. Only pages of the server under test are opened.
+            // The sandbox needs user namespaces and does not run as root. Only pages from the server under test are
+            // opened.
             "--no-sandbox",
             "--disable-gpu",
             "--disable-dev-shm-usage",
             "--no-first-run",
             format!("--user-data-dir={}", profile.display()),
             format!("--window-size={},{}", DESKTOP.width, DESKTOP.height),
-            // Light.
+            // 1 selects the light scheme.
             "--blink-settings=preferredColorScheme=1",
         ]
     });
@@ -411,15 +413,15 @@ fn wait_until_ready(log: &Path, driver: &Guarded) -> Result<()> {
         if printed.contains("started successfully") {
             return Ok(());
         }
-        ensure!(began.elapsed() < TIMEOUT, "chromedriver does not start: {printed}");
+        ensure!(began.elapsed() < TIMEOUT, "chromedriver did not start: {printed}");
         ensure!(
             driver.wait_for_output(POLL_INTERVAL),
-            "chromedriver has ended: {printed}"
+            "chromedriver exited: {printed}"
         );
     }
 }
 
 pub(crate) fn https(address: SocketAddr) -> String {
-    // The certificate is for this name, not for the address.
+    // The certificate covers the domain but not the IP address.
     format!("https://{DOMAIN}:{}", address.port())
 }

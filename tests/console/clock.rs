@@ -1,4 +1,5 @@
-//! A server that starts 400 days after its database was last used.
+//! Clock jump protection: a server that starts 400 days after its database was last used must not expire archives until
+//! an owner confirms the date.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The console in a cluster of three servers: live updates on all of their pages, and a server that stops answering.
+//! The admin console in a cluster: live updates on every node, and behavior when a node fails or stops responding.
 
 pub(crate) mod fleet;
 mod joined;
@@ -26,13 +26,13 @@ use crate::{
     sessions,
 };
 
-/// Reads the events of an open page until one contains this text.
+/// Reads a page's server-sent events until one contains `words`.
 fn until_event(events: &mut impl Iterator<Item = String>, words: &str, within: Duration) -> Result<()> {
     let began = Instant::now();
     let is_there = events
         .take_while(|_| began.elapsed() < within)
         .any(|line| line.contains(words));
-    ensure!(is_there, "the open page does not say {words:?}");
+    ensure!(is_there, "no live update contained {words:?}");
     Ok(())
 }
 
@@ -54,7 +54,7 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
         browser.until("3 members, senior n").await?;
         browser.until("one of 3 members").await?;
     }
-    println!("the others' pages show three members after {:.1?}", began.elapsed());
+    println!("peer consoles showed three members after {:.1?}", began.elapsed());
     browsers[0].until("3 members, senior n").await?;
     browsers[1]
         .until_selector(".drawing .link.up ~ .link.up ~ .link.up")
@@ -63,7 +63,7 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     browsers[1].page.execute(show, Vec::new()).await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.three").await?;
 
-    // Caches and entries of one server, shown by another one.
+    // One node displays a peer's caches and their entries.
     browsers[0].click_live(Locator::LinkText("n2")).await?;
     browsers[0].until("Processor wait time").await?;
     for kind in ["session directory", "ownership claims", "shared entries"] {
@@ -75,8 +75,8 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     browsers[0].until("Entries").await?;
     browsers[0].check_layout(&[DESKTOP], "cache").await?;
 
-    // A killed server disappears from the others' pages without a reload. The rows of the others stay the same, so that
-    // no click is lost.
+    // Peers show a killed node as down without a reload. The other table rows must not be replaced, or a click on them
+    // could be lost.
     let remember = "window.row = document.querySelector('#members tbody tr'); return window.row.textContent";
     let row = browsers[1].page.execute(remember, Vec::new()).await?;
     ensure!(row.as_str().is_some_and(|text| text.contains("n1")), "{row}");
@@ -85,13 +85,13 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     browsers[1].until("one of 2 members").await?;
     let is_there = "return window.row.isConnected && window.row.textContent.includes('n1')";
     let is_there = browsers[1].page.execute(is_there, Vec::new()).await?;
-    ensure!(is_there == json!(true), "the row of n1 was replaced");
-    println!("a killed server is shown gone after {:.1?}", began.elapsed());
+    ensure!(is_there == json!(true), "n1's table row was replaced");
+    println!("killed node was shown as down after {:.1?}", began.elapsed());
     browsers[1].until("n3 is down").await?;
     browsers[1].until_selector(".drawing .cross").await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.killed").await?;
 
-    // Clustering can be disabled on another server's page, which asks first.
+    // Clustering can be disabled from a different node's console, which asks for confirmation.
     browsers[1].click("#switch").await?;
     browsers[1]
         .until("Users on different servers no longer see each other online.")
@@ -116,7 +116,7 @@ async fn the_banner_of_every_page_shows_the_cluster_live() -> Result<()> {
         .open(&format!("{}/properties/roster.max_items", fleet.console(0)))
         .await?;
     browser.until("Clustering is off").await?;
-    // A reload of the page would delete this variable.
+    // A page reload would clear this marker.
     browser.page.execute("window.isOld = true", Vec::new()).await?;
     let isolated = tokio::task::block_in_place(|| fleet.logged_in(0));
     tokio::task::block_in_place(|| {
@@ -150,10 +150,10 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         let nodes: serde_json::Value = serde_json::from_str(&nodes)?;
         let old = nodes
             .as_array()
-            .context("a list")?
+            .context("node list is not an array")?
             .iter()
             .find(|node| node["name"] == "n2");
-        let old = format!("/cluster/nodes/{}", old.context("n2 is in the list")?["id"]);
+        let old = format!("/cluster/nodes/{}", old.context("n2 is not listed")?["id"]);
         first.get(&old).redirects_to("/cluster/nodes/n2");
 
         let mut open_page = sessions::events(&first, "/cluster/nodes/n2/events")?;
@@ -173,7 +173,7 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         ensure!(
             list.find(">n2 is down</a>")
                 .is_some_and(|down| Some(down) < list.find(">n1</a>")),
-            "the failed one is first: {list}"
+            "the failed node must be listed first: {list}"
         );
         until(
             &mut first,
@@ -192,7 +192,7 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         first.get("/cluster/outages").says(200, "not back yet");
         first.get("/").says(200, "Recent outages and restarts");
 
-        // The restarted server has another number. Its old address leads to the same page.
+        // The restarted node has a new ID, but the URL with its old ID still redirects to its page.
         fleet.servers.push(home.start()?);
         until(&mut first, "/settings", "2 members, senior n", within)?;
         first.get(&old).redirects_to("/cluster/nodes/n2");
@@ -252,7 +252,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         );
         let within = Duration::from_secs(30);
         until(&mut first, "/cluster", "one of 3 members", within)?;
-        // The same login cookie is valid at another server.
+        // The login cookie is also valid on a peer.
         let mut second = first.clone();
         second.address = fleet.servers[1].addresses().admin.unwrap();
         until(&mut second, "/cluster", "one of 3 members", within)?;
@@ -260,7 +260,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         let (_, rest) = silent.body.split_once(">n3</a>").map_or(("", ""), |(before, after)| {
             (after, before.rsplit_once("href=\"").map_or("", |(_, server)| server))
         });
-        let page = rest.split_once('"').context("n3 has a page")?.0.to_owned();
+        let page = rest.split_once('"').context("no link to n3's page")?.0.to_owned();
         second
             .get(&page)
             .says(200, "sessions")
@@ -270,7 +270,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         fleet.signal(2, Signal::SIGSTOP)?;
         let mut slowest = (Duration::ZERO, "");
         let cache = format!("{page}/caches/sessions");
-        // Pages about the suspended server first, while it still counts as a member.
+        // Request the pages about the paused node first, while it still counts as a member.
         for path in [
             "/sessions/one?jid=there%40localhost%2Fx",
             cache.as_str(),
@@ -290,7 +290,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
             let answer = second.get(path);
             let took = began.elapsed();
             slowest = slowest.max((took, path));
-            // Pages about the suspended server only report that it does not answer.
+            // Pages about the paused node can only report that it is unresponsive.
             let is_about_suspended = path.contains("there%40") || path == cache;
             let expected = if is_about_suspended { 422 } else { 200 };
             ensure!(answer.status == expected, "{path}: {} {}", answer.status, answer.body);
@@ -299,7 +299,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
                 "{path}: {}",
                 answer.body
             );
-            println!("{path} took {took:.1?} while a server was silent");
+            println!("{path} took {took:.1?} while a node was paused");
         }
         println!("the slowest page was {slowest:.1?}");
         let node = second.get(&format!("{page}?range=live"));
@@ -310,7 +310,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         fleet.signal(2, Signal::SIGCONT)?;
         until(&mut second, "/cluster", "one of 3 members", within)?;
 
-        // A property changed at one server is read at the other.
+        // A property changed on one node is visible on the other.
         first.post("/", "/properties/roster.max_items", &[("value", "88")]);
         second
             .get("/properties/roster.max_items")
@@ -335,7 +335,7 @@ async fn logging_out_ends_the_event_stream() -> Result<()> {
     let address = server.addresses().admin.unwrap();
     let mut browser = Browser::new(address);
     browser.log_in("owner", PASSWORD).redirects_to("/");
-    let (name, value) = browser.cookies.iter().next().context("there is a login")?;
+    let (name, value) = browser.cookies.iter().next().context("no login cookie")?;
     let request = format!(
         "GET /cluster/events HTTP/1.1\r\nHost: {address}\r\nAccept: text/event-stream\r\nCookie: {name}={value}\r\n\r\n"
     );

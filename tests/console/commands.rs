@@ -1,4 +1,4 @@
-//! XEP-0050 and XEP-0133: administration by ad-hoc commands from a chat client.
+//! Administration from an XMPP client through ad-hoc commands (XEP-0050, XEP-0133).
 
 mod operator;
 
@@ -12,19 +12,19 @@ pub(crate) use operator::Operator;
 
 use crate::fixture::{Fixture, OTHER, PASSWORD};
 
-/// The command that everybody has: it invites a contact.
+/// The command for inviting a contact, which is available to every user.
 const INVITE: &str = "urn:xmpp:invite#invite";
 const STRANGERS: &str = "urn:hearth:commands#strangers";
 const HELD: &str = "urn:hearth:commands#held";
 
-/// The list of accounts, without login times, which are written with a delay.
+/// Lists the accounts as JSON, omitting login times because they are written asynchronously.
 fn accounts(fixture: &Fixture) -> Result<String> {
     let list = block_in_place(|| fixture.hearth(&["account", "list", "--json"]))?;
     let lines = list.lines().filter(|line| !line.contains("\"last_log"));
     Ok(lines.collect::<Vec<_>>().join("\n"))
 }
 
-/// Every command, with a form that would change this account.
+/// Returns every command node, paired with a form that would modify the account `jid`.
 fn all_commands(jid: &str) -> Vec<(String, String)> {
     let named: [&str; 1] = [jid];
     let fields: [(&str, &[&str]); 6] = [
@@ -129,7 +129,7 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
             let done = host_admin
                 .ask_at(host, "set", &command(&node, &format!("sessionid='{session}'"), &form))
                 .await;
-            // These are about the host where the command runs.
+            // These commands apply to the host they are sent to.
             let is_for_host = ["-list", "-users", "#announce", "#create-account"]
                 .iter()
                 .any(|end| node.ends_with(end));
@@ -140,7 +140,7 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
             }
         }
     }
-    // A form with two accounts, one of another host: that one stays unchanged.
+    // If a form lists accounts on two hosts, the one on the other host is left unchanged.
     let bob = format!("bob@{DOMAIN}");
     let both = host_admin
         .runs(&admin("disable-user"), &[("accountjids", &[&bob, &carol])])
@@ -150,7 +150,7 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
         "{}",
         both.to_xml()
     );
-    // No way to more rights by taking over another administrator's account either.
+    // Resetting another administrator's password must not offer a way to escalate privileges.
     let owner = format!("owner@{DOMAIN}");
     let fields: [(&str, &[&str]); 2] = [("accountjid", &[&owner]), ("password", &["stolen"])];
     expect_error(
@@ -185,7 +185,7 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
         ("password-verify", &[PASSWORD]),
     ];
     expect_completed(&owner.runs(&admin("add-user"), &new).await);
-    // A look-alike name must be confirmed. The first name here has one Cyrillic е, the second one two.
+    // Lookalike names require confirmation. The first name contains one Cyrillic е and the second contains two.
     let alike = ["\u{435}ve", "\u{435}v\u{435}"].map(|name| format!("{name}@{DOMAIN}"));
     for (confirmed, jid) in alike.iter().enumerate() {
         let fields: [(&str, &[&str]); 4] = [
@@ -212,6 +212,7 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
             .runs(&admin("delete-user"), &[("accountjids", &[&alike[1]])])
             .await,
     );
+
     let mut eve_online = Operator::at(&fixture, &eve).await;
     let online = expect_completed(
         &owner
@@ -384,8 +385,8 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
     let stored = block_in_place(|| fixture.hearth(&["property", "get", "roster.max_items", "--json"]))?;
     assert!(stored.contains("77"), "{stored}");
 
-    // A cancelled command cannot be continued, nor can another client continue it, nor an administrator who lost the
-    // rights.
+    // A command cannot be continued after cancellation, by another client, or by an administrator who has lost their
+    // role.
     let (_, session) = owner.begin(&admin("delete-user")).await;
     let canceled = owner
         .command(
@@ -433,7 +434,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
         ])?;
         fixture.hearth(&["group", "member", "add", "staff", "bob", "--host", DOMAIN])?;
         fixture.hearth(&["group", "member", "add", "others", "alice", "bob", "--host", DOMAIN])?;
-        // These see each other already, so that alice may add them to a group.
+        // Alice may add only users who already share their presence with her, which this shared group arranges.
         fixture.hearth(&["group", "add", "friends", "--host", DOMAIN])?;
         fixture.hearth(&["group", "share", "friends", "--with", "members", "--host", DOMAIN])?;
         fixture.hearth(&[
@@ -474,7 +475,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     );
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
-    // Nobody is added who does not share their presence. An account that does not exist looks the same.
+    // Users who do not share their presence cannot be added. A nonexistent account yields the same error.
     for name in ["bob", "nobody"] {
         let answer = admin_of_group
             .runs(&add, &[("group", &["staff"]), ("users", &[name])])
@@ -485,7 +486,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     }
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
-    // Other groups, groups of other hosts and other administrators of this group are refused.
+    // Changing other groups, groups on other hosts or this group's other administrators is forbidden.
     for group in ["others", "nowhere", "staff at other.test"] {
         let answer = admin_of_group
             .runs(&add, &[("group", &[group]), ("users", &["bob"])])
@@ -511,7 +512,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     }
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
-    // An ordinary member has none of these commands. An administrator who was removed from the group loses them at once.
+    // Ordinary members have none of these commands, and an administrator removed from the group loses them immediately.
     let mut member = Operator::at(&fixture, &bob).await;
     block_in_place(|| fixture.hearth(&["group", "member", "add", "staff", "bob", "--host", DOMAIN]))?;
     assert_eq!(member.items().await, [INVITE, STRANGERS, HELD]);
@@ -522,7 +523,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     expect_error(&admin_of_group.command(&add, &attributes, &fields).await, "forbidden");
     expect_error(&admin_of_group.run_single_step(&add).await, "forbidden");
 
-    // Each action is in the audit log with the account as actor.
+    // Each action is audited with the account as the actor.
     block_in_place(|| {
         let program = fixture.program("owner", &["owner"]);
         let record = program.get(&format!("/audit?act=group.members&actor={alice}")).json();

@@ -1,4 +1,4 @@
-//! Markup and SQL in every input field: both are treated as plain text.
+//! XSS and SQL injection payloads in every input field, all of which must be treated as plain text.
 
 use anyhow::Result;
 use protocol::Jid;
@@ -34,7 +34,7 @@ const NAMES: &[&str] = &[
     "ünï",
 ];
 
-/// Query parameters that reach the database, with their pages.
+/// Pairs of page and query parameter whose values reach the database.
 const FIELDS: &[(&str, &str)] = &[
     ("/search", "text"),
     ("/accounts", "text"),
@@ -216,7 +216,7 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
             .post("/", &format!("{alice}/lock"), &[("reason", payload)])
             .confirms(&alice, "The account is locked. Its sessions are being closed.");
         let page = owner.get(&alice);
-        assert_escaped(&page, payload, "a reason");
+        assert_escaped(&page, payload, "lock reason");
         let escaped = payload
             .replace('&', "&#38;")
             .replace('<', "&#60;")
@@ -228,32 +228,32 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
 
         let refused = owner.post("/", "/properties/lockout.exempt", &[("value", payload)]);
         assert_eq!(refused.status, 422);
-        assert_escaped(&refused, payload, "a property's value");
+        assert_escaped(&refused, payload, "property value");
         let refused = owner.post("/", "/hosts/add", &[("domain", payload)]);
-        assert_escaped(&refused, payload, "a host");
-        assert_escaped(&owner.get("/hosts"), payload, "the hosts");
+        assert_escaped(&refused, payload, "host domain");
+        assert_escaped(&owner.get("/hosts"), payload, "host list");
         let refused = owner.post("/", "/settings/guessing", &[("lockout.exempt", payload)]);
         assert_eq!(refused.status, 422);
-        assert_escaped(&refused, payload, "a setting");
+        assert_escaped(&refused, payload, "settings form");
         let text = owner.post("/", "/settings/about", &[("contacts.admin", payload)]);
-        assert_escaped(&text, payload, "a setting that is text");
+        assert_escaped(&text, payload, "free-text property");
         let refused = owner.post("/", "/history/undo", &[("id", payload)]);
-        assert_escaped(&refused, payload, "the number of a change");
+        assert_escaped(&refused, payload, "change ID");
         let refused = owner.post(
             "/",
             "/accounts/new",
             &[("name", payload), ("host", DOMAIN), ("password", "x")],
         );
-        assert_escaped(&refused, payload, "a name");
+        assert_escaped(&refused, payload, "account name");
         let refused = owner.post("/", "/administrators/grant", &[("address", payload), ("role", "owner")]);
-        assert_escaped(&refused, payload, "an administrator");
+        assert_escaped(&refused, payload, "administrator JID");
         for token in [[("name", *payload), ("days", "1")], [("name", "x"), ("days", *payload)]] {
             let refused = owner.post("/", "/tokens", &[&token[..], &[("role", "owner")]].concat());
             assert_eq!(refused.status, 422);
-            assert_escaped(&refused, payload, "a token");
+            assert_escaped(&refused, payload, "token form");
         }
         let mut stranger = fixture.stranger();
-        assert_escaped(&stranger.log_in(payload, payload), payload, "a login");
+        assert_escaped(&stranger.log_in(payload, payload), payload, "login form");
         for path in ["/audit", "/history", "/properties/contacts.admin"] {
             assert_escaped(&owner.get(path), payload, path);
         }
@@ -285,7 +285,7 @@ fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
         let lines = format!("alice\n{payload}");
         let refused = owner.post("/", &format!("{group}/members"), &[("lines", &lines)]);
         refused.says(422, "Added: 1.");
-        assert_escaped(&refused, payload, "lines that name nobody");
+        assert_escaped(&refused, payload, "invalid member lines");
         let viewers = [("viewers", name), ("shown_to", "groups"), ("display_name", payload)];
         owner
             .post("/", &group, &viewers)
@@ -316,13 +316,13 @@ fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
             .post("/", &format!("{alice}/vcard"), &card)
             .confirms(&format!("{alice}/vcard"), "The vCard was saved.");
         let refused = owner.post("/", &format!("{alice}/blocked"), &[("jid", payload)]);
-        assert_escaped(&refused, payload, "a blocked address");
+        assert_escaped(&refused, payload, "blocked JID");
         for path_and_query in ["contacts", "vcard", "blocked", "offline", "archive"] {
             let page = owner.get(&format!("{alice}/{path_and_query}"));
             assert_eq!(page.status, 200, "{path_and_query}: {}", page.body);
             assert_escaped(&page, payload, path_and_query);
         }
-        assert_escaped(&owner.get("/audit"), payload, "the record");
+        assert_escaped(&owner.get("/audit"), payload, "audit log");
     }
     Ok(())
 }
@@ -334,7 +334,7 @@ fn unusual_account_names_are_linked_correctly_and_not_interpreted() -> Result<()
     fixture.import(jids.iter())?;
     let mut owner = fixture.logged_in("owner");
     let list = owner.get("/accounts");
-    assert!(!list.body.contains("49@"), "a template ran: {}", list.body);
+    assert!(!list.body.contains("49@"), "template expression was evaluated: {}", list.body);
     let links: Vec<&str> = list
         .body
         .split("<div><a href=\"")

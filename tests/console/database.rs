@@ -1,4 +1,4 @@
-//! The database page, with each kind of database.
+//! Tests for the admin console's database page on each supported database.
 
 use anyhow::{Result, ensure};
 use testkit::databases::Kind;
@@ -37,12 +37,13 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
             page.says(200, words);
         }
         ensure!(!page.body.contains("unknown"), "{}", page.body);
-        // The address is shown without the password.
+        // The database URL is shown without its password.
         let address = page.body.split("<dt>Address</dt>").nth(1).unwrap_or_default();
         let address = address.split("</dd>").next().unwrap_or_default();
         ensure!(address.contains("hearth"), "{address}");
         ensure!(!address.contains('@') || !address.contains(":hearth@"), "{address}");
-        // With this threshold nearly every statement is slow. The list of slow statements must not contain values.
+        // At this threshold nearly every statement counts as slow. The slow statement list must not reveal bound
+        // values.
         owner.post("/", "/properties/database.slow_statement_ms", &[("value", "1")]);
         let began = std::time::Instant::now();
         let slow = loop {
@@ -58,7 +59,7 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
             }
             ensure!(
                 began.elapsed() < crate::fixture::TIMEOUT,
-                "nothing is slow: {}",
+                "no slow statement was recorded: {}",
                 page.body
             );
         };

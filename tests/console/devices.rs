@@ -1,4 +1,4 @@
-//! Devices of an account: from a client to the console, the API and the command line.
+//! Listing and revoking an account's devices through the admin console, API and CLI.
 
 use anyhow::{Context as _, Result, anyhow};
 use protocol::ns;
@@ -20,7 +20,7 @@ async fn administrators_log_a_device_out() -> Result<()> {
         .bind("x")
         .await
         .map_err(|it| anyhow!("{it:?}"))?;
-    // The list contains the client that asks, so it is stored now.
+    // The device list includes the requesting client, so this request guarantees that the device has been stored.
     let answer = client.ask("get", None, "<list xmlns='urn:xmpp:cam:0'/>").await;
     assert_eq!(answer.get("type"), Some("result"), "{answer:?}");
 
@@ -28,7 +28,7 @@ async fn administrators_log_a_device_out() -> Result<()> {
         let listed: Value = serde_json::from_str(&fixture.hearth(&["account", "device", "list", &address, "--json"])?)?;
         assert_eq!(listed[0]["resource"], "x");
         assert_eq!(listed[0]["connected"], true);
-        let id = listed[0]["id"].as_str().context("an id")?;
+        let id = listed[0]["id"].as_str().context("device has no ID")?;
         let program = fixture.program("owner", &["owner"]);
         let devices = format!("/accounts/{address}/devices");
         assert_eq!(program.get(&devices).json()["devices"][0]["id"], id);
@@ -44,7 +44,7 @@ async fn administrators_log_a_device_out() -> Result<()> {
         assert_eq!(again.json(), json!({ "knows_password": true }));
         Ok::<_, anyhow::Error>(())
     })?;
-    let error = client.end().await.context("the stream has an error")?;
+    let error = client.end().await.context("stream closed without an error")?;
     assert!(
         error.find("not-authorized", ns::STREAM_ERRORS).is_some(),
         "{}",

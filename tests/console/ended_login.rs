@@ -1,4 +1,4 @@
-//! Logins that end while somebody works: nothing that was typed is lost.
+//! Form input must survive when an administrator's login expires mid-task.
 
 use anyhow::{Result, ensure};
 use tests::support::process::DOMAIN;
@@ -13,7 +13,7 @@ use crate::{
 const LOGIN: &str = "hearth-console";
 const FORM: &str = "/sessions/announce";
 
-/// Sends a form as a browser does: with the origin of its page.
+/// Submits a form with a same-origin `Origin` header, as a browser would.
 fn submit(browser: &mut Browser, path: &str, fields: &[(&str, &str)]) -> Answer {
     let origin = format!("http://{}", browser.address);
     let headers = [
@@ -78,7 +78,7 @@ fn a_page_of_an_earlier_login_can_still_be_sent() -> Result<()> {
     let asked = submit(&mut owner, FORM, &fields);
     asked.says(403, "has not been sent yet").says(403, "value=\"Tea at 4\"");
     assert_ne!(asked.field("csrf"), old);
-    // Without the origin, another site could have sent it.
+    // Without an `Origin` header, the request could be cross-site.
     owner.post_raw(FORM, &fields).says(403, "belongs to another login");
     Ok(())
 }
@@ -109,7 +109,7 @@ async fn an_open_page_says_that_its_login_has_ended() -> Result<()> {
     browser.until("Your login has expired. Log in").await?;
     let text = browser.text().await?;
     ensure!(!text.contains("not connected to the server"), "{text}");
-    // The link opens in another window, so that the text stays in this one.
+    // The link opens in a new window so that this one keeps its input.
     browser.until_selector("#login-ended a[target=_blank]").await?;
     browser.click("main form button").await?;
     browser.until("Log in to continue with what you typed").await?;

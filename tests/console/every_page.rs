@@ -1,6 +1,6 @@
-//! Every page of the console, on several kinds of screen and in each language: no page is wider than the screen,
-//! axe-core finds no accessibility violation, and the Tab key reaches every control. To save time, a page is loaded
-//! once for each language and then shown on all screens.
+//! Checks every admin console page on several screens and in each language: no page may overflow horizontally, axe-core
+//! must report no accessibility violations, and every control must be reachable with Tab. To save time, each page is
+//! loaded once per language and then resized.
 
 use anyhow::{Context as _, Result, ensure};
 use fantoccini::Locator;
@@ -14,7 +14,7 @@ use crate::{
     published::ask,
 };
 
-/// All pages that are checked.
+/// The name and path of each page to check.
 const PAGES: &[(&str, &str)] = &[
     ("you", "/me"),
     ("confirmed", "/me/confirmed"),
@@ -106,7 +106,7 @@ const PAGES: &[(&str, &str)] = &[
     ("audit", "/audit"),
 ];
 
-/// The pages that people see most.
+/// The most frequently visited pages.
 const MAIN_PAGES: [&str; 10] = [
     "overview",
     "accounts",
@@ -120,7 +120,7 @@ const MAIN_PAGES: [&str; 10] = [
     "settings-login",
 ];
 
-/// Downloads, and the page of the second factor, which `wizard` checks.
+/// Routes that are skipped: redirects, downloads, and the 2FA page, which `wizard` covers.
 const NOT_HERE: &[&str] = &[
     "/chat",
     "/accounts/{address}/picture",
@@ -158,7 +158,7 @@ impl TestServer {
         ask(&mut juliet, None, note).await;
         ask(&mut juliet, Some(&format!("pubsub.{DOMAIN}")), "<create node='news'/>").await;
         Ok(Self {
-            console: https(server.addresses().admin_tls.context("the console listens with TLS")?),
+            console: https(server.addresses().admin_tls.context("admin console has no TLS listener")?),
             juliet,
             process: server,
         })
@@ -174,7 +174,7 @@ fn the_list_of_pages_is_complete() {
     }
 }
 
-/// Whether the address of a page belongs to a route, which may have parameters in braces.
+/// Returns whether a page's URL matches `route`, which may contain `{parameter}` segments.
 fn is_at(page: &str, route: &str) -> bool {
     let parts: Vec<_> = page.split('?').next().unwrap_or_default().split('/').collect();
     let expected: Vec<_> = route.split('/').collect();
@@ -207,15 +207,15 @@ async fn main_pages_are_accessible_and_update_live() -> Result<()> {
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;
     browser.until("SQLite supports only one server").await?;
-    // In a single call: a live update may replace the element at any moment.
+    // Use a single script call, because a live update may replace the element at any moment.
     let ask = "return document.getElementById('switch').disabled";
     let is_off = browser.page.execute(ask, Vec::new()).await?;
-    ensure!(is_off == json!(true), "clustering cannot be switched on with SQLite");
+    ensure!(is_off == json!(true), "the clustering switch must be disabled on SQLite");
     browser.end().await
 }
 
-/// Chooses German in the footer, and checks all pages again. German has longer words. One screen of each width is
-/// enough. Chinese is shorter, so its main pages are enough.
+/// Rechecks all pages in German, which has longer words, on one screen of each width. Chinese text is shorter, so only
+/// its main pages are checked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     let server = TestServer::start().await?;
@@ -224,12 +224,12 @@ async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     browser.log_in(console, "romeo").await?;
     browser.click(".foot button[value=de]").await?;
     browser.until("Übersicht").await?;
-    // The window of a laptop with 1280 × 800 pixels.
+    // The menu must fit on a 1280 × 800 laptop screen.
     browser.emulate(LAPTOP).await?;
     let hidden = "const side = document.querySelector('.side'); \
                   return [side.scrollHeight - side.clientHeight, side.scrollWidth - side.clientWidth]";
     let hidden = browser.page.execute(hidden, Vec::new()).await?;
-    ensure!(hidden == json!([0, 0]), "the menu is too high and too wide by {hidden}");
+    ensure!(hidden == json!([0, 0]), "the menu overflows by {hidden} pixels (height, width)");
     check_pages(&browser, console, &[PHONE, DARK_DESKTOP], "de").await?;
     browser.open(&format!("{console}/logs")).await?;
     for words in ["Weiter", "Anhalten"] {
@@ -245,7 +245,7 @@ async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     browser.end().await
 }
 
-/// Checks all pages on these screens. The language is only for the names in errors.
+/// Checks all pages on `screens`. `language` is used only to label failures.
 async fn check_pages(browser: &Chromium, console: &str, screens: &[Screen], language: &str) -> Result<()> {
     for (name, path) in PAGES {
         browser.open(&format!("{console}{path}")).await?;
@@ -258,7 +258,7 @@ async fn check_pages(browser: &Chromium, console: &str, screens: &[Screen], lang
     Ok(())
 }
 
-/// The first page tells the server the time zone of the browser. From then on, times are shown in it.
+/// Checks that times are shown in the browser's time zone once the first page load has reported it to the server.
 async fn check_local_time(browser: &Chromium, console: &str) -> Result<()> {
     let zone = json!({ "timezoneId": "Asia/Shanghai" });
     browser.devtools("Emulation.setTimezoneOverride", &zone).await?;
@@ -272,7 +272,7 @@ async fn check_local_time(browser: &Chromium, console: &str) -> Result<()> {
     Ok(())
 }
 
-/// A connected client with a status text.
+/// Logs in and sends presence with a status message.
 async fn online(server: &Server, name: &str, resource: &str) -> Result<Client> {
     let jid: protocol::Jid = format!("{name}@{DOMAIN}").parse()?;
     let connect = Connect::DirectTls(server.addresses().c2s_tls);
@@ -288,7 +288,7 @@ async fn online(server: &Server, name: &str, resource: &str) -> Result<Client> {
     Ok(client)
 }
 
-/// Inspects a session: its stanzas appear without a reload. Then ends the inspection.
+/// Starts the session inspector, checks that stanzas appear without a reload, and stops it again.
 async fn check_inspector(browser: &Chromium, console: &str, juliet: &mut Client) -> Result<()> {
     let page = format!("{console}/sessions/one?jid=juliet%40localhost%2Fbalcony");
     browser.open(&page).await?;

@@ -1,4 +1,5 @@
-//! Files: exports are safe to open, uploads are refused, and no URL that a user enters is ever fetched.
+//! File handling in the admin console: exports are safe to open, uploads are rejected, and user-supplied URLs are never
+//! fetched.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -18,7 +19,7 @@ use crate::{
 
 const COLUMNS: usize = 10;
 
-/// Texts that spreadsheets run as formulas, as far as they can be entered as a login address.
+/// Strings that spreadsheets evaluate as formulas, limited to those that can be entered as a login name.
 const FORMULAS: &[&str] = &[
     "=cmd|'/C calc'!A0",
     "=HYPERLINK(\"http://evil.example\",\"click\")",
@@ -52,11 +53,11 @@ fn cells(text: &str) -> Vec<Vec<String>> {
             other => cell.push(other),
         }
     }
-    assert!(!is_quoted && cell.is_empty() && row.is_empty(), "the last row is whole");
+    assert!(!is_quoted && cell.is_empty() && row.is_empty(), "the last row is incomplete");
     rows
 }
 
-/// Joins the chunks of a chunked response body (RFC 9112 §7.1).
+/// Decodes a chunked response body (RFC 9112 §7.1).
 fn dechunked(answer: &Answer) -> String {
     if answer.header("transfer-encoding") != "chunked" {
         return answer.body.clone();
@@ -95,13 +96,13 @@ fn no_cell_of_a_csv_export_is_a_formula_or_breaks_out() -> Result<()> {
     let fixture = Fixture::start()?;
     let program = fixture.program("owner", &["owner"]);
     for formula in FORMULAS {
-        // In the export, the formula would be at the start of a cell: as target, old value and new value.
+        // Place the formula at the start of the target, old value and new value cells.
         let path = format!("/accounts/{}/lock", crate::browser::percent(formula));
         program.delete(&path).is(422);
         let value = json!({ "value": formula });
         program.put("/properties/roster.max_items", &value).is(422);
     }
-    // Failed logins are in the audit log too, so anybody can put a text there.
+    // Failed logins are audited as well, so even an anonymous attacker can inject text.
     fixture.stranger().log_in(FORMULAS[0], "x");
     let mut owner = fixture.logged_in("owner");
     let answer = owner.get("/audit/export?form=csv");
@@ -139,7 +140,7 @@ fn a_long_export_is_complete_and_contains_no_secrets() -> Result<()> {
     let other = json!({ "password": "geheim-2" });
     program.put(&format!("/accounts/eve@{DOMAIN}/password"), &other).is(200);
     fixture.stranger().log_in(&format!("alice@{DOMAIN}"), "geheim-3");
-    // More rows than the server reads from the database at once.
+    // Create more rows than fit in one database batch.
     for _ in 0..520 {
         program.delete(&format!("/accounts/eve@{DOMAIN}/lock")).is(204);
     }
@@ -147,17 +148,17 @@ fn a_long_export_is_complete_and_contains_no_secrets() -> Result<()> {
     for (form, head) in [("csv", 1), ("jsonl", 0)] {
         let answer = owner.get(&format!("/audit/export?form={form}&act=account.unlock"));
         assert_download(&answer);
-        assert_eq!(answer.header("transfer-encoding"), "chunked", "the export is streamed");
+        assert_eq!(answer.header("transfer-encoding"), "chunked", "the export must be streamed");
         let text = dechunked(&answer);
         assert_eq!(text.lines().count(), 520 + head);
         let distinct: BTreeSet<&str> = text.lines().collect();
-        assert_eq!(distinct.len(), 520 + head, "each entry once");
+        assert_eq!(distinct.len(), 520 + head, "duplicate entries in the export");
         let all = dechunked(&owner.get(&format!("/audit/export?form={form}")));
         for secret in [PASSWORD, "geheim", &token, &token[7..]] {
             assert!(!all.contains(secret), "{secret} is in the export");
         }
     }
-    // The access matrix tests the roles. A refusal must not look like an empty file.
+    // The permission matrix covers the roles; this checks that a denial does not look like an empty download.
     let refused = fixture.logged_in("chief").get("/audit/export?form=csv");
     assert_eq!((refused.status, refused.header("content-disposition")), (403, ""));
     Ok(())
@@ -237,7 +238,7 @@ fn assets_support_head_and_ignore_ranges() -> Result<()> {
         "pages=1",
         "bytes=0-0,2-2,4-4",
     ] {
-        // RFC 9110 §14.2: a server without support for ranges sends the whole file.
+        // RFC 9110 §14.2: a server that does not support ranges sends the whole file.
         let answer = fixture.stranger().send("GET", &path, &[("Range", range)], "");
         assert_eq!((answer.status, &answer.body), (200, &all.body), "{range}");
         assert_eq!(answer.header("x-content-type-options"), "nosniff");
@@ -245,7 +246,7 @@ fn assets_support_head_and_ignore_ranges() -> Result<()> {
     Ok(())
 }
 
-/// The server must not give access to internal networks: URLs in user data are never fetched.
+/// Guards against server-side request forgery (SSRF), which would expose internal networks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn urls_in_user_data_are_never_fetched() -> Result<()> {
     let fixture = Fixture::start()?;
@@ -287,8 +288,7 @@ async fn urls_in_user_data_are_never_fetched() -> Result<()> {
     Ok(())
 }
 
-/// Whoever adds an HTTP client must also add tests for the addresses that it may connect to, after name resolution and
-/// redirects.
+/// Adding an HTTP client requires tests for the IP addresses it may connect to after DNS resolution and redirects.
 #[test]
 fn no_http_client_library_is_a_dependency() {
     let lock = include_str!("../../Cargo.lock");
@@ -306,7 +306,7 @@ fn no_http_client_library_is_a_dependency() {
         let line = format!("name = \"{client}\"\n");
         assert!(
             !lock.contains(&line),
-            "{client} is built in: test what it may connect to"
+            "{client} is now a dependency; add tests for where it may connect"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Steps from the wizard to two people chatting, in real browsers. The tests of the Debian package take them, too.
+//! Browser steps that lead from the setup wizard to two users chatting. Shared with the Debian package tests.
 
 use anyhow::{Context as _, Result, ensure};
 use fantoccini::Locator;
@@ -10,7 +10,7 @@ use crate::{
     fixture::PASSWORD,
 };
 
-/// Creates the administrator in the last step.
+/// Completes the wizard's last step by creating the administrator.
 pub(crate) async fn create_administrator(browser: &Chromium) -> Result<()> {
     browser.until("Step 2 of 2").await?;
     browser.type_into("#name", "romeo").await?;
@@ -19,8 +19,10 @@ pub(crate) async fn create_administrator(browser: &Chromium) -> Result<()> {
     browser.until("The server is set up. Welcome.").await.map(drop)
 }
 
-/// Somebody accepts the invitation on the welcome page, which `browser` shows. The two chat, exchange pictures, and meet
-/// in a room. Nobody logs in. Returns the number of actions in both browsers until the first message was sent.
+/// Has a second user accept the invitation on the welcome page shown in `browser`. The two then chat, exchange images
+/// and meet in a room without ever seeing a login form.
+///
+/// Returns the number of actions in both browsers up to the first message.
 pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
     let (romeo, juliet) = (format!("romeo@{DOMAIN}"), format!("juliet@{DOMAIN}"));
     let invitation = browser.page.find(Locator::Css("#link")).await?.text().await?;
@@ -41,7 +43,7 @@ pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
     let chat = tabs.into_iter().find(|tab| *tab != welcome);
     browser
         .page
-        .switch_to_window(chat.context("the welcome page stays open")?)
+        .switch_to_window(chat.context("the web client did not open in a new tab")?)
         .await?;
     browser.until("O Romeo").await?;
     browser.until("Juliet Capulet").await?;

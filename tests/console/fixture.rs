@@ -1,4 +1,4 @@
-//! A server with administrators and users.
+//! The standard server fixture, with two hosts, an administrator for each role, and ordinary users.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,7 +16,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A second host besides [`DOMAIN`].
 pub(crate) const OTHER: &str = "other.test";
 
-/// A running server with an account for each role, and ordinary users.
+/// A running server with the administrators `owner`, `chief` (host role) and `reader` (read-only), the users `alice`
+/// and `bob`, and `carol` and `dave` on the second host.
 pub(crate) struct Fixture {
     pub(crate) server: Server,
     _database: Option<TestDatabase>,
@@ -27,7 +28,7 @@ impl Fixture {
         Self::over(home()?, None)
     }
 
-    /// Starts a server with this setting in its configuration.
+    /// Starts a server with an additional environment variable.
     pub(crate) fn start_with(variable: &str, value: &str) -> Result<Self> {
         Self::over(home()?.with(variable, value), None)
     }
@@ -53,7 +54,7 @@ impl Fixture {
         Ok(fixture)
     }
 
-    /// Creates accounts.
+    /// Creates accounts with the shared test password.
     pub(crate) fn import<'a>(&self, jids: impl Iterator<Item = &'a String>) -> Result<()> {
         let line = |jid: &String| format!("{}\n", serde_json::json!({ "jid": jid, "password": PASSWORD }));
         let lines: String = jids.map(line).collect();
@@ -66,17 +67,17 @@ impl Fixture {
         self.server.home().hearth(arguments, "")
     }
 
-    /// Address of the console without TLS.
+    /// Returns the socket address of the admin console's plain HTTP listener.
     pub(crate) fn console(&self) -> SocketAddr {
         self.server.addresses().admin.unwrap()
     }
 
-    /// A browser that is not logged in.
+    /// Returns an admin console browser that is not logged in.
     pub(crate) fn stranger(&self) -> Browser {
         Browser::new(self.console())
     }
 
-    /// A browser that is logged in as this administrator.
+    /// Returns a browser that is logged in as the administrator `name`.
     #[track_caller]
     pub(crate) fn logged_in(&self, name: &str) -> Browser {
         let mut browser = self.stranger();
@@ -85,18 +86,18 @@ impl Fixture {
     }
 }
 
-/// Default configuration of these servers.
+/// Returns the fixture's default configuration.
 pub(crate) fn home() -> Result<Home> {
     Ok(Home::new()?
         .without("HEARTH_DOMAIN")
         .with("HEARTH_DOMAINS", &format!("{DOMAIN},{OTHER}")))
 }
 
-/// The setup token from the server's terminal output.
+/// Extracts the setup token from the server's terminal output.
 pub(crate) fn setup_token(home: &Home) -> Result<String> {
     let began = Instant::now();
     let log = loop {
-        // The startup message is printed at once, a moment after the server is ready.
+        // The startup message is printed in a single write, shortly after the server becomes ready.
         let log = std::fs::read_to_string(home.log_file())?;
         if log.contains(" runs for ") {
             break log;
@@ -105,7 +106,7 @@ pub(crate) fn setup_token(home: &Home) -> Result<String> {
         std::thread::sleep(POLL_INTERVAL);
     };
     let token = log.lines().find_map(|line| Some(line.split_once("/setup?token=")?.1));
-    Ok(token.context("the terminal shows no token")?.to_owned())
+    Ok(token.context("no setup token in the server output")?.to_owned())
 }
 
 /// Waits until a condition holds.

@@ -1,4 +1,5 @@
-//! No user can run a script at the origin of the chat page. It could read the keys that the chat client stores there.
+//! Users must not be able to run scripts on the web client's origin, where they could read the keys that the client
+//! stores.
 
 use std::net::Ipv4Addr;
 
@@ -31,8 +32,8 @@ async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
         BoshSession::JID
     );
     let request = attacker.next("", &message);
-    // The browser joins the name and the value of the field with `=`.
-    let (name, value) = request.split_once('=').context("an attribute")?;
+    // The browser joins the field's name and value with `=`, which reassembles the request.
+    let (name, value) = request.split_once('=').context("request has no attribute")?;
     let form = format!(
         "<form method=post enctype=text/plain action='{server}/http-bind'>\
          <input type=hidden name=\"{name}\" value=\"{value}\"><button>Win a prize</button></form>"
@@ -41,10 +42,11 @@ async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
     victim.open(&serve("Content-Type: text/html\r\n", &form).await?).await?;
     victim.click("button").await?;
     let refused = victim.until("This address is for chat programs").await;
-    ensure!(!is_hacked(&victim, &server).await?, "the script has run");
+    ensure!(!is_hacked(&victim, &server).await?, "the injected script ran");
     refused?;
 
-    // A browser or a proxy may leave out the headers that mark a form. Then the policy alone must stop the script.
+    // A browser or proxy may omit the headers that identify a form submission, so the CSP must stop the script on its
+    // own.
     let response = block_in_place(|| attacker.post(&request));
     response.says(200, "localStorage.hacked");
     let media_type = format!("Content-Type: {}\r\n", response.header("content-type"));
@@ -57,14 +59,14 @@ async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
     victim.end().await
 }
 
-/// Whether [`SCRIPT`] has run at this origin.
+/// Returns whether [`SCRIPT`] has run on `origin`.
 async fn is_hacked(browser: &Chromium, origin: &str) -> Result<bool> {
     browser.open(&format!("{origin}/other-page")).await?;
     let found = browser.page.execute("return localStorage.hacked", Vec::new()).await?;
     Ok(!found.is_null())
 }
 
-/// Starts a site with this document at `/`, and a short text at all other paths. Returns its origin.
+/// Starts a web server with the given document at `/` and a placeholder at all other paths. Returns its origin.
 async fn serve(headers: &str, body: &str) -> Result<String> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let origin = format!("http://{}", listener.local_addr()?);
@@ -72,7 +74,7 @@ async fn serve(headers: &str, body: &str) -> Result<String> {
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let document = document.clone();
-            // Browsers open connections before they need them.
+            // Handle connections concurrently, because browsers open idle ones speculatively.
             tokio::spawn(async move {
                 let (mut reader, mut head) = (BufReader::new(&mut socket), String::new());
                 while reader.read_line(&mut head).await? > "\r\n".len() {}
@@ -98,8 +100,8 @@ fn every_response_that_is_no_page_is_sandboxed() -> Result<()> {
                    xmlns='urn:xmpp:http:upload:0' filename='a.svg' content-type='image/svg+xml'/></iq>";
     let slot = session.send(request);
     let mut urls = slot.body.split(['\'', '"']).filter(|text| text.starts_with("https://"));
-    let put = urls.find(|url| url.contains('?')).context("an address")?;
-    let put = &put[put.find("/upload/").context("a path")?..];
+    let put = urls.find(|url| url.contains('?')).context("slot has no PUT URL")?;
+    let put = &put[put.find("/upload/").context("URL has no upload path")?..];
     let uploaded = guest.send("PUT", put, &[("Content-Type", "image/svg+xml")], "<svg/>");
     let file = guest.get(put);
     file.says(200, "<svg/>");

@@ -1,4 +1,4 @@
-//! Groups and accounts' data in the console. Connected clients see the changes at once.
+//! Editing groups and account data in the admin console. Connected clients must see the changes immediately.
 
 use anyhow::Result;
 use protocol::{Element, Jid};
@@ -57,7 +57,7 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
         owner.get("/groups").says(200, "There are no groups here yet");
         create_group(&mut owner, DOMAIN, "The team", "groups", "nowhere")
             .says(422, "id=\"viewers-error\">There is no group nowhere");
-        // The field for other groups is hidden now, and still filled in.
+        // The viewers field is now hidden but still submitted, so its value must be ignored.
         create_group(&mut owner, DOMAIN, "The team", "members", "nowhere").confirms(&path, "The group was created.");
         create_group(&mut owner, DOMAIN, "The team", "members", "").says(422, "id=\"name-error\">The group The team");
         owner.get("/groups?text=TEAM").says(200, "its members");
@@ -197,7 +197,7 @@ async fn stored_messages_can_be_read_by_owners_and_deleted_and_an_account_export
         let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
         let page = owner.get(&format!("{path}/offline"));
         page.says(200, "1 offline message");
-        assert!(!page.body.contains("for me"), "the list does not contain the text");
+        assert!(!page.body.contains("for me"), "the list must not include message bodies");
         let number = page.field("message");
         let read = format!("{path}/offline/read");
         let message = owner.post("/", &read, &[("message", &number)]);

@@ -1,4 +1,4 @@
-//! Warnings on the overview page. They come from background checks, the same as those of `hearth check`.
+//! Warnings on the overview page, which come from running the `hearth check` checks in the background.
 
 use std::time::{Duration, Instant};
 
@@ -14,14 +14,14 @@ use crate::{
     fixture::{self, Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
 
-/// The part of the overview with the warnings.
+/// Returns the HTML of the overview's warnings section.
 fn warnings(browser: &mut Browser) -> String {
     let page = browser.get("/").body;
     let warnings = page.split("id=\"warnings\"").nth(1).unwrap_or_default();
     warnings.split("</section>").next().unwrap_or_default().to_owned()
 }
 
-/// Waits until the warnings meet this condition.
+/// Waits until the warnings section satisfies `condition`, and returns it.
 pub(crate) fn until_warnings(browser: &mut Browser, condition: impl Fn(&str) -> bool) -> Result<String> {
     let began = Instant::now();
     loop {
@@ -34,7 +34,7 @@ pub(crate) fn until_warnings(browser: &mut Browser, condition: impl Fn(&str) -> 
     }
 }
 
-/// Waits until no checks are running. Returns the time of the last ones.
+/// Waits until no checks are running and returns the time of the last run.
 fn last_checks(program: &Program) -> Result<Value> {
     let began = Instant::now();
     loop {
@@ -55,13 +55,13 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
     let page = owner.get("/");
     page.says(200, " is self-signed.")
         .says(200, "href=\"/certificates\">Get a certificate</a>");
-    // DNS says nothing about private names, and nobody can change that.
+    // Private names cannot have public DNS records, so a warning about them would not be actionable.
     ensure!(!page.body.contains("is a private name"), "{}", page.body);
     fixture.logged_in("reader").get("/").says(200, "id=\"warnings\"");
     let host_only = fixture.logged_in("chief").get("/");
     ensure!(!host_only.body.contains("id=\"warnings\""), "{}", host_only.body);
 
-    // Checking a domain without a server takes seconds. The page must not wait for it.
+    // Checking an unreachable domain takes seconds, which must not delay the page.
     owner
         .post("/", "/hosts/add", &[("domain", "chat.example.org")])
         .confirms(
@@ -75,7 +75,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
         "the page took {:.1?}",
         began.elapsed()
     );
-    // Other parts of the page name the host too, so only the warnings are searched.
+    // Search only the warnings, because the host also appears elsewhere on the page.
     let shown = until_warnings(&mut owner, |shown| shown.contains(">Show the DNS records</a>"))?;
     ensure!(shown.contains("chat.example.org"), "{shown}");
     ensure!(shown.matches("Get a certificate").count() > 2, "{shown}");
@@ -88,7 +88,7 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
     let (mut owner, mut reader) = (fixture.logged_in("owner"), fixture.logged_in("reader"));
     let message = format!("certificate for {DOMAIN} is self-signed");
     let shown = until_warnings(&mut owner, |shown| shown.contains(&message))?;
-    let (_, rest) = shown.split_once("name=\"warning\" value=\"").context("a button")?;
+    let (_, rest) = shown.split_once("name=\"warning\" value=\"").context("no dismiss button")?;
     let id = rest.split('"').next().unwrap_or_default();
     let dismiss = [("warning", id)];
     owner
@@ -97,11 +97,11 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
     let (open, dismissed) = warnings(&mut owner)
         .split_once("id=\"dismissed\"")
         .map(|(open, dismissed)| (open.to_owned(), dismissed.to_owned()))
-        .context("a list of dismissed warnings")?;
+        .context("no list of dismissed warnings")?;
     ensure!(!open.contains(id) && dismissed.contains(id), "{open} {dismissed}");
     ensure!(
         !warnings(&mut reader).contains("id=\"dismissed\""),
-        "only for the owner"
+        "the dismissal must not affect other administrators"
     );
     owner
         .post("/", "/warnings/restore", &dismiss)
@@ -132,7 +132,7 @@ fn warnings_follow_a_changed_certificate_and_the_checks_can_be_repeated() -> Res
         "/",
         "The checks have started. Their results appear here within seconds.",
     );
-    ensure!(last_checks(&program)? != before, "nothing was checked since {before}");
+    ensure!(last_checks(&program)? != before, "no checks have run since {before}");
     Ok(())
 }
 
@@ -158,7 +158,7 @@ fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;
-    ensure!(!warnings(&mut owner).contains(ADVICE), "five accounts are a trial");
+    ensure!(!warnings(&mut owner).contains(ADVICE), "five accounts must still count as a trial installation");
     let fields = [("name", "sixth"), ("host", DOMAIN), ("password", PASSWORD)];
     owner
         .post("/", "/accounts/new", &fields)

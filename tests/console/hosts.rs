@@ -1,4 +1,4 @@
-//! Hosts: disabling, enabling and deleting them while clients are connected.
+//! Disabling, enabling and deleting virtual hosts while clients are connected.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -25,7 +25,7 @@ async fn client(address: SocketAddr, jid: &str) -> Client {
     unbound.bind("x").await.unwrap()
 }
 
-/// Opens a stream to this host and closes it. Returns all that the server sends.
+/// Opens and immediately closes a stream to `host`, and returns everything the server sends.
 fn stream_response(address: SocketAddr, host: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
@@ -90,11 +90,11 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         owner.get("/hosts").says(200, "disabled since");
     });
     // RFC 6120 §4.9.3.5 for connected clients, §4.9.3.6 for new ones.
-    let error = carol.end().await.expect("the stream ends with an error");
+    let error = carol.end().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
     let answer = block_in_place(|| stream_response(addresses.c2s, OTHER))?;
     ensure!(answer.contains("host-unknown"), "{answer}");
-    // Messages to the host are returned.
+    // Messages to the disabled host bounce.
     let to = format!("carol@{OTHER}");
     alice
         .send(format!(
@@ -108,7 +108,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         owner.get(&format!("/accounts?host={OTHER}")).says(200, "carol@");
         ensure!(
             fixture.hearth(&["host", "list"])?.contains("disabled"),
-            "the command shows the host as disabled"
+            "the CLI must list the host as disabled"
         );
         owner
             .post("/", &format!("/hosts/{DOMAIN}/disable"), &[("confirm", "yes")])
@@ -119,7 +119,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         );
         eventually(|| Ok(!stream_response(addresses.c2s, OTHER)?.contains("host-unknown")))
     })?;
-    // Enabled again, the host works as before.
+    // Once re-enabled, the host works as before.
     let mut carol = client(addresses.c2s_tls, &to).await;
     carol.available().await;
     alice
@@ -153,7 +153,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
             .says(422, "is the only enabled host");
         Ok(())
     })?;
-    let error = carol.end().await.expect("the stream ends with an error");
+    let error = carol.end().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
     // The domain can be added again, without the old accounts.
     block_in_place(|| {
@@ -164,7 +164,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         fixture.logged_in("owner").post("/", "/accounts/new", &new);
         eventually(|| Ok(!stream_response(addresses.c2s, OTHER)?.contains("host-unknown")))
     })?;
-    // A new account with the same address.
+    // This is a new account that reuses the JID.
     let _carol = client(addresses.c2s_tls, &to).await;
     block_in_place(|| {
         let refused = fixture.hearth(&["host", "delete", OTHER, "--confirm", DOMAIN]);
@@ -185,7 +185,7 @@ fn the_host_of_all_owners_cannot_be_deleted() -> Result<()> {
         .post("/", &format!("/hosts/{DOMAIN}/delete"), &[("domain", DOMAIN)])
         .says(422, "All owners have their accounts on localhost");
     owner.get("/hosts").says(200, DOMAIN);
-    // An administrator of a disabled host can still log in to the console, and so can enable the host.
+    // An administrator on a disabled host can still log in to the console to re-enable it.
     owner
         .post("/", &format!("/hosts/{DOMAIN}/disable"), &[("confirm", "yes")])
         .confirms(
@@ -223,7 +223,7 @@ async fn a_host_disabled_at_one_server_is_disabled_at_the_others() -> Result<()>
     })?;
     let mut there = client(fleet.servers[1].addresses().c2s_tls, &carol).await;
     block_in_place(|| disable(&mut fleet.logged_in(0)));
-    let error = there.end().await.expect("the stream ends with an error");
+    let error = there.end().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
     let answer = block_in_place(|| stream_response(fleet.servers[1].addresses().c2s, OTHER))?;
     ensure!(answer.contains("host-unknown"), "{answer}");

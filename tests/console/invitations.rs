@@ -1,4 +1,4 @@
-//! Invitations and links for new passwords: in the console and by the API.
+//! Creating invitations and password reset links in the admin console and through the API.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
@@ -9,7 +9,7 @@ use crate::{
     fixture::{Fixture, PASSWORD},
 };
 
-/// The token in the link that a page shows.
+/// Extracts the token from the link shown on a page.
 #[track_caller]
 fn shown_token(page: &Answer) -> String {
     let (_, behind) = page.says(200, "/invite/").body.split_once("/invite/").unwrap();
@@ -51,7 +51,7 @@ fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
 
     let list = chief.get("/invitations");
     list.says(200, "a new account").says(200, "becomes a contact of alice@");
-    assert!(!list.body.contains(&token), "the link is shown only once");
+    assert!(!list.body.contains(&token), "the link must be shown only once");
     let reader = fixture.logged_in("reader").get("/invitations");
     assert!(!reader.says(200, "a new account").body.contains("Revoke"));
     let owner = fixture.program("owner", &["owner"]);
@@ -59,7 +59,7 @@ fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
     assert_eq!(listed["invitations"][0]["uses"], 5);
     assert_eq!(listed["invitations"][0]["made_by"], format!("chief@{DOMAIN}"));
 
-    let id = listed["invitations"][0]["id"].as_str().context("an ID")?;
+    let id = listed["invitations"][0]["id"].as_str().context("invitation has no ID")?;
     chief
         .post("/", "/invitations/revoke", &[("id", id)])
         .confirms("/invitations", "The invitation was revoked.");
@@ -81,12 +81,12 @@ fn a_link_for_a_new_password_is_made_in_the_console_and_by_the_api() -> Result<(
     let token = shown_token(&chief.post("/", &path, &[]));
     let owner = fixture.program("owner", &["owner"]);
     let made = owner.post(&path, &json!({})).is(201).json();
-    let page = made["page"].as_str().context("a link")?;
+    let page = made["page"].as_str().context("response has no link")?;
     assert!(page.contains("/invite/") && !page.ends_with(&token), "{page}");
     let audit = owner.get("/audit?act=invitation.password").json();
     assert_eq!(audit["acts"].as_array().map(Vec::len), Some(2), "{audit}");
     assert!(!audit.to_string().contains(&token), "{audit}");
-    // A link to an administrator's account would give its rights.
+    // A reset link for an administrator's account would grant that administrator's privileges.
     let path = format!("/accounts/owner@{DOMAIN}/password-link");
     fixture
         .program("chief", &["host", "--host", DOMAIN])

@@ -1,4 +1,4 @@
-//! What people see who open the link of an invitation. They have no login, and reach nothing else.
+//! The public invitation page. Its visitors are not logged in and must not be able to reach anything else.
 
 use anyhow::{Context as _, Result};
 use tests::support::process::DOMAIN;
@@ -16,21 +16,21 @@ const ANDROID: (&str, &str) = (
 );
 
 impl Fixture {
-    /// Makes a link with this command, and returns its path.
+    /// Runs a CLI command that creates a link, and returns the link's path.
     pub(crate) fn link(&self, arguments: &[&str]) -> Result<String> {
         let links = self.hearth(arguments)?;
-        let (_, token) = links.split_once("/invite/").context("a link")?;
+        let (_, token) = links.split_once("/invite/").context("no link in the command output")?;
         let token = token.lines().next().unwrap_or_default();
         Ok(format!("/invite/{token}"))
     }
 
-    /// A browser at the address for web clients.
+    /// Returns a browser for the public HTTP listener.
     pub(crate) fn guest(&self) -> Result<Browser> {
-        Ok(Browser::new(self.server.addresses().http.context("a listener")?))
+        Ok(Browser::new(self.server.addresses().http.context("no HTTP listener")?))
     }
 }
 
-/// Fields of the form that creates an account.
+/// Returns the fields of the sign-up form.
 pub(crate) fn account<'a>(name: &'a str, password: &'a str) -> [(&'a str, &'a str); 2] {
     [("name", name), ("password", password)]
 }
@@ -134,7 +134,7 @@ fn nothing_of_the_console_is_at_this_address() -> Result<()> {
 async fn the_page_fits_every_screen_and_creates_an_account() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let path = block_in_place(|| fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}"), "--uses", "2"]))?;
-    let address = https(fixture.server.addresses().http_tls.context("a listener with TLS")?);
+    let address = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
     let browser = Chromium::start_trusting(&fixture.server).await?;
     browser.open(&format!("{address}{path}")).await?;
     browser.until("invites you to chat").await?;

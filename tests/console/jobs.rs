@@ -1,4 +1,4 @@
-//! The list of jobs.
+//! Tests for the list of scheduled jobs.
 
 use anyhow::Result;
 
@@ -15,12 +15,12 @@ fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<(
             .to_owned()
     };
     eventually(|| line(&fixture, "Prune the audit log").ends_with(" done"))?;
-    assert!(line(&fixture, "Create backups").ends_with(" -"), "it is turned off");
+    assert!(line(&fixture, "Create backups").ends_with(" -"), "a disabled job must have no result");
 
     for (name, value) in [("backup.directory", "/dev/null/backups"), ("backup.interval_days", "1")] {
         fixture.hearth(&["property", "set", name, value])?;
     }
-    // Jobs run at the start.
+    // Restart, because jobs run at startup.
     fixture.server = fixture.server.stop()?.0.start()?;
     eventually(|| line(&fixture, "Create backups").contains("FAILED: /dev/null/backups cannot be created"))?;
     let page = fixture.logged_in("owner").get("/jobs");

@@ -1,4 +1,4 @@
-//! Use of the console without a mouse.
+//! Keyboard navigation in the admin console.
 
 use std::time::Instant;
 
@@ -12,7 +12,7 @@ use crate::{
     fixture::PASSWORD,
 };
 
-/// Remembers which elements get the focus, and which of them do not show it.
+/// Script that records which elements receive focus and which of them lack a focus indicator.
 const WATCH_FOCUS: &str = r"
     window.focused = new Set();
     window.unmarked = [];
@@ -20,38 +20,38 @@ const WATCH_FOCUS: &str = r"
         focused.add(target);
         if (getComputedStyle(target).outlineStyle === 'none') unmarked.push(target.outerHTML);
     });";
-/// Returns the controls that have not had the focus.
+/// Script that returns the controls that have not received focus yet.
 const MISSED_CONTROLS: &str = r#"
     const controls = document.querySelectorAll('a[href], button, input, select, textarea, summary, [tabindex="0"]');
     const missed = [...controls].filter((it) => it.checkVisibility() && !it.matches(':disabled') && !focused.has(it));
     return missed.map((it) => it.outerHTML);"#;
 
 impl Chromium {
-    /// Presses keys where the focus is.
+    /// Sends keystrokes to the focused element.
     async fn press(&self, keys: &str) -> Result<()> {
         Ok(self.page.active_element().await?.send_keys(keys).await?)
     }
 
-    /// Asserts that the Tab key reaches every control of the page, and that the focus is visible on each of them.
+    /// Asserts that Tab reaches every control on the page and that each shows a focus indicator.
     pub(crate) async fn check_keyboard(&self) -> Result<()> {
         self.page.execute(WATCH_FOCUS, Vec::new()).await?;
         let began = Instant::now();
         loop {
             let missed = self.page.execute(MISSED_CONTROLS, Vec::new()).await?;
-            let missed = missed.as_array().context("a list of controls")?;
+            let missed = missed.as_array().context("script did not return an array")?;
             if missed.is_empty() {
                 break;
             }
             ensure!(began.elapsed() < TIMEOUT, "the Tab key does not reach {missed:#?}");
-            // This fails if a live update replaces the focused element at this moment.
+            // Ignore errors: a live update may replace the focused element during the call.
             let _ = self.press(&key(Key::Tab).repeat(missed.len())).await;
         }
         let unmarked = self.page.execute("return unmarked", Vec::new()).await?;
-        ensure!(unmarked == json!([]), "the focus is not visible on {unmarked:#}");
+        ensure!(unmarked == json!([]), "no focus indicator on {unmarked:#}");
         Ok(())
     }
 
-    /// The ID of the element with the focus, or its kind.
+    /// Returns the focused element's ID, or its tag name if it has none.
     async fn focused(&self) -> Result<String> {
         let ask = "return document.activeElement.id || document.activeElement.localName";
         let answer = self.page.execute(ask, Vec::new()).await?;
@@ -75,7 +75,7 @@ async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
     server
         .home()
         .hearth(&["admin", "grant", &format!("romeo@{DOMAIN}"), "--role", "owner"], "")?;
-    let console = format!("http://{}", server.addresses().admin.context("the console listens")?);
+    let console = format!("http://{}", server.addresses().admin.context("admin console is not listening")?);
     let browser = Chromium::start().await?;
     let (tab, enter) = (key(Key::Tab), key(Key::Enter));
 
@@ -90,19 +90,19 @@ async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
     ensure!(first == "Skip to content", "the first tab stop is {first}");
     browser.press(&enter).await?;
     let place = browser.focused().await?;
-    ensure!(place == "main", "the link that skips the menu leads to {place}");
+    ensure!(place == "main", "the skip link moved focus to {place}");
 
     browser.emulate(PHONE).await?;
     browser.open(&console).await?;
     browser.press(&tab.repeat(3)).await?;
     browser.press(&enter).await?;
-    ensure!(browser.has_open_menu().await?, "Enter opens the menu");
+    ensure!(browser.has_open_menu().await?, "Enter must open the menu");
     browser.press(&tab).await?;
     browser.press(&key(Key::Escape)).await?;
     let place = browser.focused().await?;
     ensure!(
         !browser.has_open_menu().await? && place == "summary",
-        "Escape closes the menu and leads to {place}"
+        "Escape must close the menu and focus its toggle; focus is on {place}"
     );
     browser.end().await
 }

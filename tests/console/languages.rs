@@ -1,4 +1,4 @@
-//! Languages of the console: how to choose one, and that no page mixes two.
+//! Admin console localization: selecting a language, and checking that no page mixes languages.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::{
     fixture::{Fixture, PASSWORD},
 };
 
-/// Sends the language form in the footer of every page.
+/// Submits the language selector in the page footer.
 pub(crate) fn choose(browser: &mut Browser, language: &str, next: &str) -> Answer {
     browser.post_raw("/language", &[("language", language), ("next", next)])
 }
@@ -46,7 +46,7 @@ fn the_language_chosen_in_the_footer_is_kept() -> Result<()> {
     }
     choose(&mut browser, "en", "/login");
     browser.get("/login").says(200, "<h1>Log in</h1>");
-    // A form of another site has no effect.
+    // A cross-site submission has no effect.
     let headers = [
         ("Origin", "https://example.org"),
         ("Content-Type", "application/x-www-form-urlencoded"),
@@ -108,7 +108,7 @@ fn live_updates_are_in_the_chosen_language() -> Result<()> {
     Ok(())
 }
 
-/// Creates some data, and returns the paths of all pages that show it.
+/// Creates sample data and returns the paths of all pages that display it.
 fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
     let alice = format!("/accounts/alice@{DOMAIN}");
     for (path, fields) in [
@@ -150,8 +150,8 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         let fill = |path: String, (hole, value): &(&str, String)| path.replace(hole, value);
         values.iter().fold(route.path.to_owned(), fill)
     });
-    // Left out: event streams, which do not end; downloads and redirects, which are no pages; a single session, as nobody is connected;
-    // and published nodes, as there are none.
+    // Skip event streams (endless), downloads and redirects (not pages), and the session and PubSub node pages (nothing
+    // to show).
     let left_out = [
         "/chat",
         "/accounts/alice@localhost/picture",
@@ -191,7 +191,7 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
     shown.filter(|path| !path.contains('{')).chain(topics).collect()
 }
 
-/// The texts of a page, and the attributes that are shown or read aloud. Code and the content of input fields are left out.
+/// Collects a page's text nodes and the attributes that are displayed or read aloud, excluding code and form input.
 fn visible_texts(page: &str) -> BTreeSet<String> {
     let (mut visible_texts, mut code) = (BTreeSet::new(), 0);
     for part in page.split('<') {
@@ -225,7 +225,7 @@ fn without(page: &str, begin: &str, end: &str) -> String {
     format!("{before}{after}")
 }
 
-/// Removes the parts of a page that are always English: audit entries and the names of migrations.
+/// Removes the parts of a page that are always in English: audit entries and migration names.
 fn without_record(path: &str, page: &str) -> String {
     let page = page.replace(" – Hearth", "");
     match path {
@@ -235,7 +235,7 @@ fn without_record(path: &str, page: &str) -> String {
     }
 }
 
-/// True for a text that needs translation: at least two words.
+/// Returns whether `text` has at least two words and should therefore differ between languages.
 fn needs_translation(text: &str) -> bool {
     let is_word = |word: &&str| {
         word.len() > 1
@@ -246,14 +246,14 @@ fn needs_translation(text: &str) -> bool {
     text.split(' ').filter(is_word).count() > 1
 }
 
-/// Whether the file of a language has an entry for this text of a page. A text that nobody has translated yet is no fault.
+/// Returns whether the PO file has an entry for `text`. Strings that have not been translated yet do not fail the test.
 fn has_translation(file: &str, text: &str) -> bool {
     let text = text.to_lowercase();
     let text = text.trim_end_matches('.');
     let entries = file
         .lines()
         .filter_map(|line| line.strip_prefix("msgid \"")?.strip_suffix('"'));
-    // Of an entry with values, the longest part between them must be there.
+    // An entry with placeholders matches if the text contains its longest literal segment.
     entries.map(|entry| entry.trim_end_matches('.')).any(|entry| {
         let longest = entry.split(['{', '}']).step_by(2).max_by_key(|part| part.len());
         entry == text || entry.contains('{') && longest.is_some_and(|part| part.len() > 20 && text.contains(part))

@@ -1,4 +1,4 @@
-//! Login and logout, forged forms, and malformed requests.
+//! Admin console login and logout, lockouts, CSRF protection and malformed requests.
 
 use std::time::Instant;
 
@@ -40,7 +40,7 @@ fn every_login_gets_a_new_token_and_logout_invalidates_it() -> Result<()> {
     assert_ne!(
         first,
         "A".repeat(43),
-        "a cookie set by somebody else must not become valid"
+        "a planted cookie must not become valid (session fixation)"
     );
     browser.get("/").says(200, &format!("owner@{DOMAIN}"));
 
@@ -85,8 +85,8 @@ fn a_failed_login_does_not_reveal_whether_the_account_exists_or_is_an_administra
     let answer = |address: &str, password: &str| {
         let mut browser = fixture.stranger();
         let answer = browser.log_in(address, password);
-        assert!(!browser.cookies.contains_key(LOGIN), "{address} got a login");
-        // The pages may differ only in the address that was typed and in the form's token.
+        assert!(!browser.cookies.contains_key(LOGIN), "{address} was logged in");
+        // The pages may differ only in the submitted JID and the CSRF token.
         let body = answer.body.replace(address, "ADDRESS");
         (
             answer.status,
@@ -110,11 +110,12 @@ fn a_failed_login_does_not_reveal_whether_the_account_exists_or_is_an_administra
     Ok(())
 }
 
-/// A server that blocks an address after failed logins to three accounts, and a browser there that has just tried them.
+/// Starts a server that blocks an IP address after failed logins to three accounts, and returns it with a browser that
+/// has just triggered the block.
 fn blocked_browser() -> Result<(Fixture, Browser)> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "3")?;
     let mut browser = fixture.stranger();
-    // An old password that a browser has saved counts once.
+    // Repeated failures for one account, as from a stale saved password, count only once.
     for _ in 0..5 {
         assert_eq!(browser.log_in(&format!("reader@{DOMAIN}"), "old").status, 401);
     }
@@ -147,7 +148,7 @@ fn a_blocked_address_can_be_let_in_again() -> Result<()> {
     browser.log_in(&owner, PASSWORD).redirects_to("/");
     assert_eq!(program.get("/lockouts").json()["total"], 0);
 
-    // The console can do the same, with the login that it still has.
+    // An administrator who is still logged in can also clear the lockout from the console.
     let mut stranger = fixture.stranger();
     for name in ["a", "b", "c"] {
         stranger.log_in(&format!("{name}@{DOMAIN}"), "guess");
@@ -218,7 +219,7 @@ fn an_exempt_address_is_let_in_at_once() -> Result<()> {
     fixture.hearth(&["property", "set", "lockout.exempt", "127.0.0.1"])?;
     let began = Instant::now();
     while browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD).status != 303 {
-        assert!(began.elapsed() < TIMEOUT, "the address is still blocked");
+        assert!(began.elapsed() < TIMEOUT, "the IP address is still blocked");
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
@@ -273,7 +274,7 @@ fn forged_forms_are_refused() -> Result<()> {
         let answer = owner.post_raw(&path, &fields);
         assert_eq!(answer.status, 403, "{case}: {}", answer.body);
     }
-    // A valid token, but sent by another site.
+    // A valid token is rejected if the request is cross-site.
     let form = format!("csrf={own}");
     for headers in [
         [("Origin", "https://evil.example"), ("X-A", "b")],
@@ -350,7 +351,7 @@ fn other_http_methods_are_refused_and_method_overrides_ignored() -> Result<()> {
         owner.send("GET", &format!("{page}/delete?_method=POST"), &[(header, "POST")], "");
     }
     owner.get(&page).says(200, "</span>active<");
-    // A path for POST only cannot be read.
+    // POST-only routes reject GET.
     assert_eq!(owner.get(&format!("{page}/lock")).status, 405);
     Ok(())
 }
@@ -407,9 +408,9 @@ fn ambiguous_http_requests_are_refused() -> Result<()> {
             "POST /login HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n",
         ),
         ("a folded header", "GET / HTTP/1.1\r\nHost: x\r\nA: b\r\n c\r\n\r\n"),
-        ("no HTTP", "GET /\r\n\r\n"),
+        ("no HTTP version", "GET /\r\n\r\n"),
         (
-            "a length that is none",
+            "negative length",
             "POST /login HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n",
         ),
     ] {
@@ -419,7 +420,7 @@ fn ambiguous_http_requests_are_refused() -> Result<()> {
     let version_2 = exchange(address, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     assert!(
         [0, 400].contains(&version_2.status),
-        "HTTP/2 is not supported: {version_2:?}"
+        "HTTP/2 must be rejected: {version_2:?}"
     );
     let mut owner = fixture.logged_in("owner");
     let csrf = owner.get("/").field("csrf");

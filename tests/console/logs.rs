@@ -1,4 +1,4 @@
-//! The logs page: live lines, filters, and temporary log levels.
+//! Tests for the logs page: live tailing, filters and temporary log levels.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -16,9 +16,9 @@ use crate::{
     fixture::{Fixture, PASSWORD, TIMEOUT, home},
 };
 
-/// Lines of an event stream from now on.
+/// Opens a server-sent event stream and returns its lines.
 fn events(browser: &Browser, path: &str) -> Result<impl Iterator<Item = String> + use<>> {
-    let (name, value) = browser.cookies.iter().next().context("there is a login")?;
+    let (name, value) = browser.cookies.iter().next().context("no login cookie")?;
     let mut stream = TcpStream::connect(browser.address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let request = format!(
@@ -29,7 +29,7 @@ fn events(browser: &Browser, path: &str) -> Result<impl Iterator<Item = String> 
     Ok(BufReader::new(stream).lines().map_while(Result::ok))
 }
 
-/// Sets a property to this text, which is then logged.
+/// Gets `text` into the server log by setting a property to it.
 fn log_this(owner: &mut Browser, text: &str) {
     let set = owner.post("/", "/properties/contacts.admin", &[("value", text)]);
     assert!(set.status == 303 || set.status == 422, "{}", set.body);
@@ -41,7 +41,7 @@ fn log_lines_are_escaped_on_the_page_and_in_the_event_stream() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let mut live = events(&owner, "/logs/events?text=property")?;
     let begun = live.find(|line| *line == "event: levels");
-    begun.context("the stream begins")?;
+    begun.context("event stream did not start")?;
     for payload in MARKUP {
         log_this(&mut owner, &format!("mailto:{payload}@example.org"));
         let page = owner.get("/logs?target=ops&text=property+was+set");
@@ -122,13 +122,13 @@ fn the_log_names_the_account_of_a_change_and_can_be_downloaded() -> Result<()> {
 
 #[test]
 fn a_log_file_can_be_searched_for_lines_from_before_a_restart() -> Result<()> {
-    // The shell redirects the log to a file, as many start scripts do.
+    // Redirect stderr to a file, as many init scripts do.
     let redirect = ["sh", "-c", "exec \"$0\" \"$@\" 2>>errors.log"].map(str::to_owned);
     let fixture = Fixture::over(home()?.with_wrapper(redirect.into()), None)?;
     log_this(&mut fixture.logged_in("owner"), "mailto:needle@example.org");
     let (home, _) = fixture.server.stop()?;
     let server = home.start()?;
-    let mut owner = Browser::new(server.addresses().admin.context("the console listens")?);
+    let mut owner = Browser::new(server.addresses().admin.context("admin console is not listening")?);
     owner.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     let latest = owner.get("/logs?text=needle");
     latest.says(200, "Search the whole log file");
@@ -172,7 +172,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         // The form keeps its values.
         refused.says(422, &format!("value=\"{target}\""));
     }
-    // An invalid stream, which the server logs at level `debug`.
+    // The server logs invalid streams at level `debug`.
     let send_invalid_stream = || -> Result<()> {
         let mut stream = TcpStream::connect(fixture.server.addresses().c2s)?;
         stream.write_all(b"<stream:stream xmlns='jabber:client' xmlns:stream='wrong'>")?;
@@ -191,10 +191,10 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         TIMEOUT,
     )?;
     owner.get("/logs").says(200, ": debug and above, for another");
-    // The same log goes to standard error.
+    // The new level also applies to standard error.
     ensure!(
         fixture.server.home().log().contains("DEBUG c2s"),
-        "standard error has the debug line"
+        "debug line is missing from standard error"
     );
     switch(&mut owner, "c2s", "as-configured", "")
         .confirms(&format!("/logs?node={node}"), "The log level was changed.");
@@ -227,7 +227,7 @@ async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
         log_this(&mut third, "mailto:said-by-three@example.org");
         let there = format!("/logs?node={node}&text=said-by-three");
         first.get(&there).says(200, "contacts.admin");
-        // By default, every line has its server.
+        // The default view merges all nodes and labels each line with its node.
         first
             .get("/logs?text=said-by-three")
             .says(200, "class=\"server\">n3<")
@@ -277,7 +277,7 @@ async fn log_lines_appear_live_and_can_be_paused() -> Result<()> {
     browser.click("[data-pause]").await?;
     browser.until("Continue").await?;
     say("mailto:two@example.org");
-    // A second stream shows when the server has sent the line.
+    // Use a second event stream to detect when the server has sent the line.
     let until_sent = "const [done] = arguments, url = document.querySelector('script[data-events]').dataset.events; \
         new EventSource(url).addEventListener('lines', (event) => event.data.includes('two@example.org') && done());";
     browser.page.execute_async(until_sent, Vec::new()).await?;

@@ -1,48 +1,49 @@
-//! The console, tested on real servers with hand-written requests and with a real browser.
+//! Admin console tests, run against real servers with handwritten HTTP requests and a real browser.
 //!
-//! Tests for known attacks, by their numbers in the project's list:
+//! Coverage of known attacks, numbered as in the project's attack list:
 //!
-//! | number | attack | tests |
-//! |---|---|---|
-//! | 197 | ambiguous requests | `login::ambiguous_http_requests_are_refused`; a lone LF ends a line here (RFC 9112 §2.2
-//! allows it, and nothing is forwarded) |
-//! | 198 | CRLF injection into headers | `spoofing::response_headers_cannot_be_injected`,
-//! `login::redirects_after_login_stay_within_the_console` |
-//! | 199 | spellings of paths | `matrix::no_spelling_of_a_path_bypasses_the_login` |
-//! | 200 | missing access checks | `matrix` |
-//! | 201 | repeated and concurrent setup | `setup` |
-//! | 202 | other methods, overrides | `login::other_http_methods_are_refused_and_method_overrides_ignored` |
-//! | 203 | changes by GET | `spoofing::following_every_link_changes_nothing`, `login::get_requests_change_nothing` |
-//! | 204 | CSRF | `login::forged_forms_are_refused`, `login::a_login_form_of_another_browser_is_refused` |
-//! | 205, 206 | stored and reflected XSS | `corpus`; in a browser: `stored_markup`; in log lines: `logs`;
-//! by BOSH and uploaded files: `foreign_scripts` |
-//! | 207 | SQL injection, on each database | `corpus::injections_have_no_effect_on_…` |
-//! | 208, 209 | floods of HTTP/2 | HTTP/2 is not supported: `login::ambiguous_http_requests_are_refused` |
-//! | 210 | slow headers and bodies, large bodies | the tests of `http`; `login::ambiguous_http_requests_are_refused` |
-//! | 211 | fixed, stale and copied sessions | `login::every_login_gets_a_new_token_and_logout_invalidates_it`,
-//! `login::losing_the_role_or_changing_the_password_ends_the_login`, the tests of `ops` |
-//! | 212 | cookie theft, TLS downgrade | `login::the_login_cookie_is_http_only_and_same_site`, `wizard`, the tests of
-//! `console` |
-//! | 213 | password guessing, with spoofed addresses |
-//! `login::failed_logins_to_many_accounts_block_the_address_for_the_console_only`,
-//! `spoofing::spoofed_addresses_do_not_allow_more_guesses`, the lockout tests of `auth` |
-//! | 214 | clickjacking | `login::the_login_cookie_is_http_only_and_same_site`,
-//! `spoofing::requests_with_a_foreign_host_name_are_refused` |
-//! | 215 | open redirects | `login::redirects_after_login_stay_within_the_console` |
-//! | 216 | additional form fields | `spoofing::unknown_form_fields_are_ignored` |
-//! | 217 | access to data of other hosts | `matrix::an_administrator_of_one_host_has_no_access_to_another` |
-//! | 218 | critical actions with a stolen login | `second_factor`,
-//! `matrix::critical_actions_require_the_password_again_and_others_do_not`, `audit` |
-//! | 219 | formula injection and secrets in exports | `files::no_cell_of_a_csv_export_…`,
-//! `files::a_long_export_is_complete_…`, `files::an_exported_account_…` |
-//! | 220 | hostile import files | the tests of `testkit_ops` (`portable`) and of the command line |
-//! | 221 | server-side request forgery | The server only connects to the ACME authority that an owner sets, by HTTPS
-//! and without following redirects: `acme`, `files::urls_in_user_data_are_never_fetched`,
-//! `files::no_http_client_library_is_a_dependency` |
-//! | 222 | uploads | the console takes none: `files::uploads_are_refused`; those of users are not at its address: the tests
-//! of `http_server`; downloads: `files::assets_support_head_and_ignore_ranges` |
+//! - 197, request smuggling: `login::ambiguous_http_requests_are_refused`. A bare LF is accepted as a line terminator,
+//!   which RFC 9112 §2.2 allows; requests are never forwarded.
+//! - 198, CRLF header injection: `spoofing::response_headers_cannot_be_injected`,
+//!   `login::redirects_after_login_stay_within_the_console`.
+//! - 199, path normalization bypasses: `matrix::no_spelling_of_a_path_bypasses_the_login`.
+//! - 200, missing access checks: `matrix`.
+//! - 201, repeated or concurrent setup: `setup`.
+//! - 202, unexpected methods and method overrides:
+//!   `login::other_http_methods_are_refused_and_method_overrides_ignored`.
+//! - 203, state changes through GET: `spoofing::following_every_link_changes_nothing`,
+//!   `login::get_requests_change_nothing`.
+//! - 204, CSRF: `login::forged_forms_are_refused`, `login::a_login_form_of_another_browser_is_refused`.
+//! - 205 and 206, stored and reflected XSS: `corpus`, `stored_markup` (in a browser), `logs` (in log lines),
+//!   `foreign_scripts` (through BOSH and uploads).
+//! - 207, SQL injection on each database: `corpus::injections_have_no_effect_on_…`.
+//! - 208 and 209, HTTP/2 floods: HTTP/2 is not supported, see `login::ambiguous_http_requests_are_refused`.
+//! - 210, slow headers, slow bodies and oversized bodies: the `http` tests,
+//!   `login::ambiguous_http_requests_are_refused`.
+//! - 211, session fixation and stale or copied sessions:
+//!   `login::every_login_gets_a_new_token_and_logout_invalidates_it`,
+//!   `login::losing_the_role_or_changing_the_password_ends_the_login`, the `ops` tests.
+//! - 212, cookie theft and TLS downgrade: `login::the_login_cookie_is_http_only_and_same_site`, `wizard`, the `console`
+//!   crate's tests.
+//! - 213, password guessing, including from spoofed IP addresses:
+//!   `login::failed_logins_to_many_accounts_block_the_address_for_the_console_only`,
+//!   `spoofing::spoofed_addresses_do_not_allow_more_guesses`, the lockout tests in `auth`.
+//! - 214, clickjacking: `login::the_login_cookie_is_http_only_and_same_site`,
+//!   `spoofing::requests_with_a_foreign_host_name_are_refused`.
+//! - 215, open redirects: `login::redirects_after_login_stay_within_the_console`.
+//! - 216, mass assignment: `spoofing::unknown_form_fields_are_ignored`.
+//! - 217, cross-host data access: `matrix::an_administrator_of_one_host_has_no_access_to_another`.
+//! - 218, critical actions with a stolen login: `second_factor`,
+//!   `matrix::critical_actions_require_the_password_again_and_others_do_not`, `audit`.
+//! - 219, formula injection and secrets in exports: the export tests in `files`.
+//! - 220, malicious import files: the `testkit_ops` tests (`portable`) and the CLI tests.
+//! - 221, server-side request forgery: the server connects only to the ACME CA that an owner configures, over HTTPS and
+//!   without following redirects. See `acme`, `files::urls_in_user_data_are_never_fetched`,
+//!   `files::no_http_client_library_is_a_dependency`.
+//! - 222, uploads: the console accepts none (`files::uploads_are_refused`), and user uploads are served from a
+//!   different listener (the `http_server` tests). For downloads, see `files::assets_support_head_and_ignore_ranges`.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "a failed step should abort the test")]
 
 mod abuse;
 mod accounts;

@@ -1,4 +1,4 @@
-//! The manual in the console: every page leads to its chapter, and the search works in a browser.
+//! The manual as served by the admin console: every page links to its chapter, and search works in a browser.
 
 use std::{collections::BTreeSet, fs};
 
@@ -11,7 +11,7 @@ use tests::support::{
 
 use crate::{browser::Browser, chromium::Chromium, fixture::Fixture};
 
-/// The addresses on a page that begin with this text.
+/// Returns the link targets on a page that begin with `start`.
 fn links<'page>(page: &'page str, start: &'page str) -> impl Iterator<Item = &'page str> {
     let addresses = page.split("href=\"").filter_map(|rest| rest.split('"').next());
     addresses.filter(move |address| address.starts_with(start))
@@ -22,7 +22,8 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let fixture = Fixture::start()?;
     let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
-    // A page about something that does not exist has its link, too. Downloads, redirects and live updates are no pages.
+    // Even "not found" pages have the link, so dummy path parameters will do. Downloads, redirects and event streams
+    // are skipped.
     let routes = console::table().into_iter().filter(|route| route.method == "GET");
     let routes = routes.filter(|route| {
         !["/events", "/export", "/download", "/picture", "/chat"]
@@ -51,7 +52,7 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
         let chapter = stranger.get(file);
         ensure!(chapter.status == 200, "{link}: {}", chapter.body);
         let has_anchor = anchor.is_empty() || chapter.body.contains(&format!("id=\"{anchor}\""));
-        ensure!(has_anchor, "{link}: there is no such heading");
+        ensure!(has_anchor, "{link}: heading not found");
     }
     Ok(())
 }
@@ -76,7 +77,7 @@ fn only_files_of_the_manual_are_sent() -> Result<()> {
 
 #[test]
 fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
-    // The program looks for the manual beside its own directory. A symbolic link would not change that.
+    // The binary looks for the manual relative to its real path, so a symbolic link would not hide it.
     let prefix = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let alone = prefix.path().join("bin/hearth");
     fs::create_dir(prefix.path().join("bin"))?;
@@ -94,7 +95,7 @@ fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
 async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
-    let console = server.addresses().admin.context("the console listens")?;
+    let console = server.addresses().admin.context("admin console is not listening")?;
     let browser = Chromium::start().await?;
     browser.open(&format!("http://{console}/manual/")).await?;
     browser.click("#mdbook-search-toggle").await?;
@@ -106,6 +107,6 @@ async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> 
     let inject = "const script = document.createElement('script'); script.text = 'window.ran = true'; \
                   document.body.append(script); return window.ran === true";
     let has_run = browser.page.execute(inject, Vec::new()).await?;
-    ensure!(has_run == json!(false), "a script that is not in the page has run");
+    ensure!(has_run == json!(false), "the injected script ran");
     browser.end().await
 }

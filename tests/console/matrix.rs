@@ -1,4 +1,5 @@
-//! Access matrix of the console: every route with every role. A route missing from this table fails the test.
+//! The admin console's permission matrix, which tests every route with every role. A route missing from the table fails
+//! the test.
 
 use anyhow::Result;
 use tests::support::process::DOMAIN;
@@ -8,7 +9,7 @@ use crate::{
     fixture::{Fixture, OTHER},
 };
 
-/// Access to a route for the owner, the administrator of one host, and the read-only administrator.
+/// Whether an owner, a host administrator and a read-only administrator may use a route, in that order.
 type Access = [bool; 3];
 
 const ALL: Access = [true, true, true];
@@ -16,7 +17,7 @@ const SERVER: Access = [true, false, true];
 const CHANGE: Access = [true, true, false];
 const OWNER: Access = [true, false, false];
 
-/// Written by hand, independently of the console's own table.
+/// Maintained by hand so that it is independent of the console's route table.
 const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/", ALL),
     ("GET", "/overview/events", ALL),
@@ -245,7 +246,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/logout", ALL),
 ];
 
-/// Routes that require the password again, besides all routes for owners only.
+/// Routes that require re-authentication, in addition to all owner-only routes.
 const REAUTH: &[&str] = &[
     "/accounts/bulk/run",
     "/accounts/{address}/password",
@@ -261,7 +262,7 @@ const REAUTH: &[&str] = &[
     "/me/second-factor/remove",
 ];
 
-/// Routes that end the login of the browser that sends the request.
+/// Routes that log the requesting browser out.
 const ENDS_LOGIN: &[&str] = &["/logout", "/me/logout-everywhere"];
 
 #[test]
@@ -297,12 +298,13 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
         .1
         .post("/", "/rooms/new", &room)
         .confirms(&format!("/rooms/garden@{domain}"), "The room was created.");
+
     for (method, path, access) in EXPECTED {
         let path = fill_path(path, &format!("bob@{DOMAIN}"), &node);
         expect_refused_without_login(&fixture, method, &path);
         for ((name, browser), may) in browsers.iter_mut().zip(access) {
             if path.ends_with("/events") && *may {
-                continue; // The response does not end. Other tests read it.
+                continue; // Event streams never end; other tests cover them.
             }
             let answer = if ENDS_LOGIN.contains(&path.as_str()) {
                 ask(&mut fixture.logged_in(name), method, &path)
@@ -380,7 +382,7 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     let page = host_admin.get("/");
     assert!(!page.body.contains(OTHER), "{}", page.body);
 
-    // No way to more rights by taking over another administrator's account either.
+    // Resetting another administrator's password must not offer a way to escalate privileges.
     for name in ["owner", "reader"] {
         let path = format!("/accounts/{name}@{DOMAIN}/password");
         let fields = [("csrf", csrf.as_str()), ("password", "stolen")];
@@ -469,7 +471,7 @@ fn fill_path(path: &str, address: &str, node: &str) -> String {
         .replace("{name}", "roster.max_items")
 }
 
-/// Sends the request; a form has a valid CSRF token and no fields.
+/// Sends a GET request, or a POST request with nothing but a valid CSRF token.
 fn ask(browser: &mut Browser, method: &str, path: &str) -> Answer {
     match method {
         "GET" => browser.get(path),

@@ -1,4 +1,4 @@
-//! The pages for properties, and the overview.
+//! The Properties and Overview pages.
 
 use anyhow::Result;
 use tests::support::process::DOMAIN;

@@ -1,4 +1,4 @@
-//! The pictures of the README and the manual. They show a real cluster, whose clients chat for some minutes.
+//! Generates the screenshots for the README and the manual from a real cluster with several minutes of client traffic.
 
 use std::{fs, time::Duration};
 
@@ -75,7 +75,7 @@ fn name_of(person: &str) -> String {
     person.to_lowercase().replace(' ', ".")
 }
 
-/// Connects the first people to this server.
+/// Connects the first `count` users to `server`.
 async fn connect(server: &Server, count: usize, device: &str) -> Result<Vec<Client>> {
     let mut clients = Vec::new();
     for person in &PEOPLE[..count] {
@@ -90,7 +90,7 @@ async fn connect(server: &Server, count: usize, device: &str) -> Result<Vec<Clie
     Ok(clients)
 }
 
-/// Lets the clients write to themselves, more in some minutes than in others.
+/// Has the clients message themselves, varying the rate over time.
 async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
     for second in 0..minutes * 60 {
         for client in clients.iter_mut().flatten().step_by(1 + second / 90 % 3) {
@@ -108,7 +108,7 @@ async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
 
 async fn save(browser: &Chromium, url: &str, name: &str) -> Result<()> {
     browser.open(url).await?;
-    // The console takes the font of the desktop. A build machine has none that looks like one.
+    // The console uses the system UI font, but build machines have no typical desktop font.
     let font = "document.documentElement.style.fontFamily = 'Inter'";
     browser.page.execute(font, Vec::new()).await?;
     let path = repository(CHAPTERS).join(format!("images/{name}.png"));

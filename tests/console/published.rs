@@ -1,4 +1,4 @@
-//! Published data: from clients to the console, the API and the command line.
+//! Managing client-published PubSub data through the admin console, the API and the CLI.
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use tokio::task::block_in_place;
 
 use crate::fixture::{Fixture, PASSWORD};
 
-/// Sends a request about nodes, which must succeed.
+/// Sends a PubSub request and asserts that it succeeds.
 pub(crate) async fn ask(client: &mut Client, to: Option<&str>, request: &str) {
     let payload = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
     let answer = client.ask("set", to, &payload).await;
@@ -49,7 +49,7 @@ async fn administrators_see_and_delete_published_data() -> Result<()> {
         let items = program.get(&format!("/pubsub/{alice}/notes")).is(200).json();
         let xml = items["xml"].as_str().unwrap_or_default();
         assert!(xml.contains("Buy milk"), "{xml}");
-        // Administrators who do not own the server cannot read the data.
+        // Only the owner role can read item payloads.
         let chief = fixture.program("chief", &["host", "--host", DOMAIN]);
         chief.get(&format!("/pubsub/{alice}/notes")).is(403);
 

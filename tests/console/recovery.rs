@@ -1,4 +1,4 @@
-//! The page that confirms a recovery address.
+//! The confirmation page for a recovery email address.
 
 use anyhow::Result;
 use logins::self_service::CONFIRMATION_PATH;

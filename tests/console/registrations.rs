@@ -1,4 +1,4 @@
-//! Accounts that people have created themselves: in the console, by the API and on the command line.
+//! Managing self-registered accounts through the admin console, the API and the CLI.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
@@ -11,7 +11,7 @@ use crate::{
     fixture::{Fixture, OTHER, PASSWORD, home},
 };
 
-/// Registers an account by XMPP, and returns the answer.
+/// Registers an account in-band and returns the response XML.
 async fn register(fixture: &Fixture, host: &str, name: &str) -> String {
     let address = fixture.server.addresses().c2s_tls;
     let (mut wire, _) = Connect::DirectTls(address).open(host).await;
@@ -35,7 +35,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
             .server
             .addresses()
             .admin_tls
-            .context("the console listens with TLS")?,
+            .context("console has no TLS listener")?,
     );
     let browser = Chromium::start_trusting(&fixture.server).await?;
     browser.log_in(&console, "owner").await?;
@@ -67,7 +67,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
         let (mut chief, waiting) = (fixture.logged_in("chief"), "/registrations?waiting=yes");
         chief.get("/accounts").says(200, "New accounts are awaiting approval.");
         let list = chief.get(waiting);
-        assert!(!list.says(200, &ann).body.contains(&eve), "she is of another host");
+        assert!(!list.says(200, &ann).body.contains(&eve), "eve belongs to another host");
         chief.get("/registrations?network=nonsense").says(422, "192.0.2.0/24");
         chief
             .get(&format!("/accounts/{ann}"))

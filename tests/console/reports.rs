@@ -1,4 +1,4 @@
-//! Reports of spam: from a client to the console, the API and the command line.
+//! Handling spam reports from clients through the admin console, the API and the CLI.
 
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ async fn administrators_see_reports_of_spam_until_they_dismiss_them() -> Result<
 
         let listed: Value = serde_json::from_str(&fixture.hearth(&["report", "list", "--json"])?)?;
         assert_eq!(listed[0]["reporter"], format!("alice@{DOMAIN}"));
-        let id = listed[0]["id"].as_str().context("an id")?;
+        let id = listed[0]["id"].as_str().context("report has no ID")?;
         let dismissed = owner.post("/", "/reports/dismiss", &[("id", id)]);
         dismissed.confirms("/reports", "The report was dismissed.");
         let program = fixture.program("owner", &["owner"]);

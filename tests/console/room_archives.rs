@@ -1,4 +1,4 @@
-//! The archive setting of a room, as chat apps and administrators use it.
+//! Configuring room archiving from chat apps and from the admin interfaces.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use protocol::{
@@ -53,7 +53,7 @@ async fn absent_member_gets_every_message_of_a_group_created_by_an_app() -> Resu
     let mut alice = log_in(&fixture, "alice").await?;
     let mut rooms = Vec::new();
     for (app, options) in APPS {
-        // Some versions set only the fields that the form offers, others add the rest.
+        // Some versions only set fields that the form offers, while others submit every option.
         for adds_fields in [false, true] {
             let room = format!("{app}-{adds_fields}@conference.{DOMAIN}");
             create_group(&mut alice, &room, options, adds_fields).await?;
@@ -124,7 +124,7 @@ async fn administrators_find_rooms_without_an_archive_and_enable_it() -> Result<
         Interface::Console,
         Interface::OpenfireRest,
     ] {
-        // The notice of the change that left the archive off.
+        // Consume the notification for the configuration change that left archiving disabled.
         alice.receive(is_notice).await;
         block_in_place(|| {
             expect_listed(&mut console, true)?;
@@ -167,7 +167,7 @@ async fn log_in(fixture: &Fixture, name: &str) -> Result<Client> {
     stream.bind("phone").await.map_err(|error| anyhow!("{error:?}"))
 }
 
-/// Creates a room, returns its whole form with these `name=value` options applied, and makes Bob a member.
+/// Creates a room, submits its full configuration form with the `name=value` options applied, and makes Bob a member.
 async fn create_group(owner: &mut Client, room: &str, options: &str, adds_fields: bool) -> Result<()> {
     owner.send(join(&format!("{room}/owner"))).await;
     let query = Element::new("query", ns::MUC_OWNER);
@@ -175,7 +175,7 @@ async fn create_group(owner: &mut Client, room: &str, options: &str, adds_fields
     let offered = answer.find("query", ns::MUC_OWNER).and_then(Form::find_in);
 
     let mut form = Form::new(FormKind::Submit);
-    form.fields = offered.context("a form")?.fields;
+    form.fields = offered.context("missing configuration form")?.fields;
     for option in options.split_whitespace() {
         let (name, value) = option.split_once('=').context("name=value")?;
         if adds_fields || form.find(name).is_some() {

@@ -1,4 +1,4 @@
-//! Chat rooms in the console: the people in them see the changes at once.
+//! Room management in the admin console. Occupants see changes immediately.
 
 use anyhow::Result;
 use testkit::client::{Client, Connect};
@@ -9,7 +9,7 @@ use crate::fixture::{Fixture, PASSWORD};
 
 const ENTER: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
 
-/// Waits for an element that has all of these texts.
+/// Waits for a `name` element whose XML contains all of `words`.
 async fn expect(client: &mut Client, name: &str, words: &[&str]) {
     let has_words = |xml: String| words.iter().all(|word| xml.contains(*word));
     client

@@ -1,4 +1,4 @@
-//! The search box that is on every page.
+//! The admin console's global search box.
 
 use anyhow::Result;
 use testkit::client::Connect;
@@ -16,7 +16,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let stream = connect.log_in(&format!("alice@{DOMAIN}").parse()?, PASSWORD).await;
     let mut client = stream.unwrap().bind("Balcony").await.unwrap();
-    // The service for rooms creates one when somebody enters.
+    // Joining a room creates it.
     let room = format!("garden@conference.{DOMAIN}");
     client
         .send(format!(
@@ -55,7 +55,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
                 .get(&format!("/search?text={}", percent(text)))
                 .says(200, &expected);
         }
-        // The list of accounts says who is connected.
+        // The account list shows who is online.
         for (name, online) in [("alice", "</span>online</span>"), ("bob", "<small>offline</small>")] {
             owner.get(&format!("/accounts?text={name}")).says(200, online);
         }

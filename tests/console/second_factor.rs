@@ -1,4 +1,4 @@
-//! Second factors, and actions that require the password again.
+//! Two-factor authentication (2FA) and re-authentication in the admin console.
 
 use anyhow::Result;
 use testkit::authenticator_app::AuthenticatorApp;
@@ -9,7 +9,7 @@ use crate::{
     fixture::{Fixture, PASSWORD},
 };
 
-/// Sets up a second factor. Returns the app and the recovery codes.
+/// Enrolls in 2FA and returns the authenticator app and the recovery codes.
 fn enrol(browser: &mut Browser) -> (AuthenticatorApp, Vec<String>) {
     browser
         .post("/me", "/me/second-factor", &[("proof-password", PASSWORD)])
@@ -35,8 +35,8 @@ fn enrol(browser: &mut Browser) -> (AuthenticatorApp, Vec<String>) {
 }
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
-    let rest = text.split_once(before).expect("the page has the text before").1;
-    rest.split_once(after).expect("the page has the text after").0
+    let rest = text.split_once(before).expect("start marker not found").1;
+    rest.split_once(after).expect("end marker not found").0
 }
 
 fn code(browser: &mut Browser, code: &str) -> Answer {
@@ -53,7 +53,7 @@ fn a_login_requires_a_code_and_no_code_is_accepted_twice() -> Result<()> {
     browser.log_in(&owner, PASSWORD).redirects_to("/login/code?next=%2F");
     assert!(!browser.cookies.contains_key("hearth-console"));
     browser.get("/accounts").redirects_to("/login?next=%2Faccounts");
-    // The cookie between password and code is not accepted as a login.
+    // The intermediate cookie issued after the password step must not work as a session cookie.
     let mut forged = browser.clone();
     let half = forged.cookies["hearth-console-code"].clone();
     forged.cookies.insert("hearth-console".to_owned(), half);
@@ -86,7 +86,7 @@ fn five_wrong_codes_block_the_second_factor() -> Result<()> {
     let mut other = fixture.stranger();
     other.log_in(&owner, PASSWORD);
     code(&mut other, &codes[0]).says(503, "too many wrong codes");
-    // An owner can remove the second factor of a blocked administrator, here by command.
+    // An owner can remove a locked-out administrator's second factor, in this case through the CLI.
     fixture.hearth(&["admin", "remove-second-factor", &owner])?;
     fixture
         .logged_in("owner")
@@ -185,7 +185,7 @@ fn failed_logins_are_audited_once_per_address_and_minute() -> Result<()> {
     let entries = record.body.matches("<code>console.login-failed</code>").count();
     assert!(
         entries == 1 || entries == 2,
-        "one entry, or two if a new minute began: {}",
+        "expected one entry, or two across a minute boundary: {}",
         record.body
     );
     assert!(record.body.contains("127.0.0.1"), "{}", record.body);

@@ -1,4 +1,4 @@
-//! Encrypted properties, the key outside of the database, and servers without that key.
+//! Encrypted properties, and how nodes behave with and without the encryption key, which is kept outside the database.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,7 +17,7 @@ use crate::{
 const PAGE: &str = "/properties/console.hosts";
 const SECRET: &str = "sesame.example";
 
-/// True if the server accepts requests with this host name. That depends on the property `console.hosts`.
+/// Returns whether the console accepts `SECRET` as a `Host` header, which reveals the effective `console.hosts`.
 fn is_host_accepted(browser: &Browser) -> bool {
     let request = format!("GET /login HTTP/1.1\r\nHost: {SECRET}\r\nConnection: close\r\n\r\n");
     let answer: Answer = crate::browser::exchange(browser.address, request.as_bytes());
@@ -77,8 +77,8 @@ fn an_encrypted_property_is_shown_nowhere_and_a_missing_key_is_reported() -> Res
     let log = fs::read_to_string(fixture.server.home().log_file())?;
     assert_eq!(log.matches("other.example").count(), 0, "{log}");
 
-    // The key is in a file beside the database, readable only by its owner. Without it, the server reports what is
-    // missing.
+    // The key file sits next to the database and is readable only by its owner. If the file is missing, the server says
+    // so.
     let key = fixture.server.home().data().join("secret.key");
     assert_eq!(fs::metadata(&key)?.permissions().mode() & 0o777, 0o600);
     let (home, _) = fixture.server.stop()?;
@@ -136,7 +136,7 @@ async fn a_joining_server_gets_the_secret_key_from_a_member() -> Result<()> {
     home.hearth(&["property", "encrypt", "console.hosts"], "")?;
     let mut third = fleet.logged_in(2);
     until(&mut third, PAGE, "copy secret.key", Duration::from_secs(30))?;
-    assert!(!keys[2].exists(), "the servers are not a cluster yet");
+    assert!(!keys[2].exists(), "the nodes are not clustered yet");
     home.hearth(&["cluster", "enable"], "")?;
     wait_until_accepted(&third, true)?;
     let began = Instant::now();

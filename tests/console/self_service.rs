@@ -1,4 +1,4 @@
-//! The page for users, with passwords. `sign_on` has single sign-on.
+//! The account portal with password authentication. See `sign_on` for SSO.
 
 use anyhow::Result;
 use protocol::Jid;

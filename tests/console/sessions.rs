@@ -1,4 +1,4 @@
-//! Sessions and caches in the console: details, stanza inspector, announcements, closing, and cache entries.
+//! Session and cache pages: session details, the stanza inspector, announcements, disconnects and cache entries.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -19,7 +19,7 @@ use crate::{
     fixture::{Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
 
-/// Markup for every field that a client can set.
+/// Injection payload placed in every client-controlled field.
 const MARKUP: &str = "\"><script>alert(1)</script>'{{7*7}}";
 
 fn escaped(text: &str) -> String {
@@ -37,9 +37,9 @@ fn session_page(jid: &Jid) -> String {
     format!("/sessions/one?jid={}", percent(jid.as_str()))
 }
 
-/// Lines of an event stream from now on.
+/// Subscribes to a server-sent event stream and returns its lines.
 pub(crate) fn events(browser: &Browser, path: &str) -> Result<impl Iterator<Item = String> + use<>> {
-    ensure!(!browser.cookies.is_empty(), "the browser is logged in");
+    ensure!(!browser.cookies.is_empty(), "browser is not logged in");
     let cookies = browser.cookies.iter().map(|(name, value)| format!("{name}={value}"));
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {}\r\nAccept: text/event-stream\r\nCookie: {}\r\n\r\n",
@@ -99,7 +99,7 @@ async fn texts_set_by_a_client_are_escaped_on_every_page() -> Result<()> {
         let owner = fixture.logged_in("owner");
         let events = events(&owner, &session_page(&alice.jid).replacen("/one?", "/one/events?", 1))?;
         let mut lines = events.skip_while(|line| *line != "event: stanzas");
-        let shown = lines.nth(1).context("stanzas are shown")?;
+        let shown = lines.nth(1).context("no stanzas event received")?;
         ensure!(shown.contains("{{7*7}}") && !shown.contains("<script>"), "{shown}");
         Ok(())
     })
@@ -142,7 +142,7 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
         let mut owner = fixture.logged_in("owner");
         let path = session_page(&alice.jid).replacen("/one?", "/one/events?", 1);
         let mut lines = events(&owner, &path)?.skip_while(|line| *line != "event: stanzas");
-        let shown = lines.nth(1).context("stanzas are shown")?;
+        let shown = lines.nth(1).context("no stanzas event received")?;
         ensure!(
             shown.contains("from the client") && shown.contains("[6 characters]"),
             "{shown}"
@@ -155,7 +155,7 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
             .says(200, "for 5 minutes, text hidden")
             .says(200, "session.inspect.end");
         ensure!(record.body.matches("session.inspect<").count() == 6, "{}", record.body);
-        // An administrator of one host cannot see sessions of another.
+        // A host administrator cannot see sessions on other hosts.
         let mut host_admin = fixture.logged_in("chief");
         let carol = "/sessions/one?jid=carol%40other.test%2Fx";
         ensure!(host_admin.get(carol).status == 403);
@@ -245,7 +245,7 @@ async fn only_selected_sessions_are_closed() -> Result<()> {
     assert!(clients[2].all().await.is_empty());
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
-        // The button of a single session ignores ticked boxes.
+        // A row's own button ignores the checkbox selection.
         let fields = [("jid", "bob@localhost/x"), ("one", clients[2].jid.as_str())];
         owner
             .post("/", "/sessions/close", &fields)
@@ -290,7 +290,7 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
                 percent(payload)
             ));
             assert_eq!(found.status, 200);
-            assert_escaped(&found, payload, "a cache's search");
+            assert_escaped(&found, payload, "cache search");
         }
         owner
             .get(&format!("{node}/caches/nothing"))
@@ -340,7 +340,7 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
     alice.available().await;
     let _bob = client(fleet.servers[2].addresses().c2s_tls, "bob", &escaped(MARKUP)).await;
     block_in_place(|| {
-        // The sessions are on the third server. The pages are those of the first and the second.
+        // The sessions are on the third node, while the first and second serve the pages.
         first
             .get("/sessions?order=since")
             .says(200, "alice@localhost/phone")
@@ -364,14 +364,13 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
     block_in_place(|| {
         let path = session_page(&alice.jid).replacen("/one?", "/one/events?", 1);
         let mut lines = events(&first, &path)?.skip_while(|line| *line != "event: stanzas");
-        let shown = lines.nth(1).context("stanzas are shown")?;
+        let shown = lines.nth(1).context("no stanzas event received")?;
         ensure!(
             shown.contains("to the client") && shown.contains("good morning"),
             "{shown}"
         );
 
-        // The diagram shows the traffic of each link. A dead server can be removed from the list, but not a running
-        // one.
+        // The diagram shows per-link traffic. A node can only be removed from the list once it is dead.
         let page = until(&mut first, "/cluster", "class=\"link up\"", within)?;
         let _ = page;
         first
@@ -384,19 +383,19 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
             .and_then(|(before, _)| before.rsplit_once("href=\""));
         let page = place
             .and_then(|(_, rest)| rest.split_once('"'))
-            .context("n3 has a page")?
+            .context("no link to n3")?
             .0
             .to_owned();
         let confirm = [("confirm", "yes")];
         second
             .post("/", &format!("{page}/remove"), &confirm)
             .says(422, "n3 cannot be removed: it is a member of the cluster");
-        // On a busy machine the third server may just be joining again. Then its cache is empty for a moment.
+        // Under load, the third node may be rejoining, which briefly leaves its cache empty.
         let cache = format!("{page}/caches/sessions");
         until(&mut second, &cache, "alice@localhost/phone", within)?;
         let entries = second.get(&cache);
         entries.says(200, "{{7*7}}");
-        assert_escaped(&entries, MARKUP, "a cache's entries");
+        assert_escaped(&entries, MARKUP, "cache entries");
         kill(Pid::from_raw(i32::try_from(fleet.servers[2].id())?), Signal::SIGKILL)?;
         until(&mut second, "/cluster", "one of 2 members", within)?;
         until(&mut second, "/cluster", "Remove…", within)?;
@@ -441,12 +440,12 @@ async fn the_session_list_can_be_filtered_by_server() -> Result<()> {
             .body
             .split("<select id=\"node\"")
             .nth(1)
-            .context("servers can be chosen")?;
+            .context("node selector not found")?;
         for (server, own, other) in [("n1", "near@", "far@"), ("n2", "far@", "near@")] {
             let (before, _) = choice
                 .split_once(&format!(">{server}</option>"))
-                .context("it is in the list")?;
-            let number = before.rsplit_once("value=\"").context("it has a number")?.1;
+                .context("node missing from selector")?;
+            let number = before.rsplit_once("value=\"").context("option has no value")?.1;
             let number = number.trim_end_matches('"');
             let page = first.get(&format!("/sessions?node={number}&order=since"));
             page.says(200, own).says(200, "1 session");

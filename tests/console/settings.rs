@@ -1,4 +1,4 @@
-//! Settings forms, the history of properties, audit exports and new hosts.
+//! Property forms, property history, audit log export and adding virtual hosts.
 
 use std::time::Instant;
 
@@ -24,7 +24,7 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
             ("roster.max_items", items),
             ("was:roster.max_groups", "50"),
             ("roster.max_groups", groups),
-            // Unchanged in the form, although the stored value is another one.
+            // Left unchanged in the form, although the stored value differs.
             ("was:blocking.max_items", "17"),
             ("blocking.max_items", "17"),
             // Belongs to another form, so it is ignored.
@@ -40,7 +40,7 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
     let stored = |fixture: &Fixture, name: &str| fixture.hearth(&["property", "get", name]);
     assert!(
         stored(&fixture, "roster.max_items")?.contains("(default)"),
-        "half a form was saved"
+        "form was partially saved"
     );
 
     both(&mut owner, "123", "45").confirms(LIMITS, "The settings were saved.");
@@ -83,7 +83,7 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
             .contains("(default)")
     );
 
-    // The confirmation of one value is none for a lower one.
+    // Confirming one value does not confirm a lower one.
     let confirmation = warned.field("confirmed:archive.retention_days");
     let confirmed = |days| {
         [
@@ -106,7 +106,7 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
         .post(property, property, &[("value", "60")])
         .confirms(property, "The setting was saved.");
 
-    // Undo and reset can delete messages, too.
+    // Undo and reset can also delete messages.
     let undo = "/history/undo";
     let id = owner.get("/history?name=archive.retention_days").field("id");
     owner
@@ -143,7 +143,7 @@ fn a_setting_has_a_label_a_switch_or_a_unit() -> Result<()> {
         )
         .says(200, "<option value=\"86400\" selected>days</option>")
         .says(200, "Default: 21 d.");
-    // A browser does not send a switch that is off.
+    // Browsers omit unchecked checkboxes.
     let fields = [
         ("was:fast.enabled", "true"),
         ("was:fast.lifetime_secs", "1814400"),
@@ -216,10 +216,10 @@ fn the_later_change_of_a_setting_is_told_of_the_earlier_one() -> Result<()> {
             .says(409, &format!("owner@{DOMAIN} changed this to “300” at "))
             .says(409, &format!("name=\"{was}\" value=\"300\""));
         owner.get(page).says(200, "<code class=\"value\">300</code>");
-        // The form that was shown then replaces it.
+        // Resubmitting from the conflict page overwrites the value.
         owner.post(path, path, &form("300", "400"));
         owner.get(page).says(200, "<code class=\"value\">400</code>");
-        // Both want the same.
+        // Two edits that set the same value do not conflict.
         let same = owner.post(path, path, &form("300", "400"));
         assert_eq!(same.status, 303, "{}", same.body);
     }
@@ -246,7 +246,7 @@ fn every_property_is_in_exactly_one_settings_form() -> Result<()> {
         let field = format!("id=\"{}\"", property["name"].as_str().unwrap());
         assert_eq!(forms.iter().filter(|form| form.contains(&field)).count(), 1, "{field}");
     }
-    // No property is without a topic.
+    // Every property belongs to a topic.
     assert!(!topics.body.contains("/settings/more"), "{}", topics.body);
     Ok(())
 }
@@ -345,7 +345,7 @@ async fn a_new_host_is_served_without_a_restart() -> Result<()> {
         owner
     });
     let began = Instant::now();
-    // The certificate is created a moment after the host.
+    // The certificate is generated shortly after the host is added.
     let is_shown = |body: &str| {
         let row = body.split_once(&format!(">{NEW}</a></td>")).unwrap().1;
         row.split_once("</tr>").unwrap().0.contains("self-signed")
@@ -354,7 +354,7 @@ async fn a_new_host_is_served_without_a_restart() -> Result<()> {
         ensure!(began.elapsed() < TIMEOUT, "the new host has no certificate");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    // The host accepts clients by then, too.
+    // By now the host also accepts clients.
     let eve: Jid = format!("eve@{NEW}").parse()?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let login = connect.log_in(&eve, PASSWORD).await;

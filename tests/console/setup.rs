@@ -1,4 +1,4 @@
-//! Setup of the first administrator.
+//! First-run setup, which creates the first administrator.
 
 use std::thread;
 
@@ -10,7 +10,7 @@ use crate::{
     fixture::{PASSWORD, setup_token},
 };
 
-/// Enters the token, which opens the next steps.
+/// Submits the setup token, which unlocks the remaining steps.
 fn begin(browser: &mut Browser, token: &str) -> Answer {
     browser.post("/setup", "/setup", &[("token", token)])
 }
@@ -34,7 +34,7 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
         let fields = [("domain", "evil.example"), ("name", "eve"), ("password", PASSWORD)];
         browser.post("/setup", path, &fields).redirects_to("/setup");
     }
-    // The terminal shows a link with the token.
+    // The terminal prints a link that includes the token.
     let mut by_link = Browser::new(browser.address);
     by_link.get("/setup?token=wrong").says(403, "Wrong token");
     by_link
@@ -53,7 +53,7 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
     assert_eq!(
         server.home().hearth(&["account", "list"], "")?.lines().count(),
         1,
-        "the list has only its heading"
+        "expected only the header row"
     );
     assert!(browser.get("/setup").status == 200);
 
@@ -130,7 +130,7 @@ fn one_of_several_concurrent_setups_succeeds() -> Result<()> {
     assert_eq!(
         accounts.lines().count(),
         2,
-        "the refused attempts leave no accounts: {accounts}"
+        "rejected attempts must not create accounts: {accounts}"
     );
     Ok(())
 }

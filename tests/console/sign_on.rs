@@ -1,4 +1,5 @@
-//! Single sign-on at a real OpenID provider, in a cluster: the console, the chat page, and passwords for devices.
+//! Single sign-on (SSO) in a cluster against a real OpenID provider, covering the admin console, the web client and
+//! device passwords.
 
 use std::net::SocketAddr;
 
@@ -22,7 +23,7 @@ use crate::{
     fixture::{PASSWORD, TIMEOUT},
 };
 
-/// Two servers and their provider. The public address for users is that of the first server.
+/// A two-node cluster and its identity provider. The public URL points to the first node.
 struct Organisation {
     fleet: Fleet,
     provider: Provider,
@@ -58,7 +59,7 @@ impl Organisation {
         Ok(Self { fleet, provider, users })
     }
 
-    /// Compares at the server that has not saved the source.
+    /// Syncs the backend on the second node, which is not the one that configured it.
     fn compare(&self) -> Result<String> {
         self.fleet.servers[1]
             .home()
@@ -82,7 +83,7 @@ impl Organisation {
             .ok()
     }
 
-    /// Whether slixmpp logs in at the second server.
+    /// Returns whether slixmpp can log in to the second node.
     fn slixmpp(&self, name: &str, password: &str) -> Result<bool> {
         let server = &self.fleet.servers[1];
         let mut python = child::bounded(tools::python()?, TIMEOUT);
@@ -101,10 +102,10 @@ impl Organisation {
     }
 }
 
-/// Begins a login at a listener, and logs in at the provider. Returns the path and query of the way back.
+/// Starts an SSO login and authenticates with the provider. Returns the callback path and query string.
 pub(crate) fn authorize(provider: &Provider, browser: &mut Browser, name: &str, next: &str) -> Result<String> {
     let issuer = Url::parse(&provider.issuer())?;
-    let mut at_provider = Browser::new(SocketAddr::from(([127, 0, 0, 1], issuer.port().context("a port")?)));
+    let mut at_provider = Browser::new(SocketAddr::from(([127, 0, 0, 1], issuer.port().context("issuer URL has no port")?)));
     let mut answer = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&next={next}"));
     loop {
         ensure!(answer.status == 303, "{answer:?}\n{}", provider.log());
@@ -182,7 +183,7 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
     browser.until("Change or test").await?;
     browser.check_layout(SCREENS, "sources-filled").await?;
 
-    // The provider knows this browser by now.
+    // The browser already has a session with the provider.
     browser.open(&format!("{users}/chat?with=owner@{DOMAIN}")).await?;
     for screen in SCREENS {
         browser.emulate(*screen).await?;
@@ -192,7 +193,7 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
     let mut owner = organisation
         .client("owner", PASSWORD)
         .await
-        .context("the owner's own password works")?;
+        .context("login with the owner's local password failed")?;
     owner.available().await;
     browser
         .say(&format!("owner@{DOMAIN}"), "Hello from the chat page")
@@ -219,13 +220,13 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
     let mut phone = organisation
         .client("ada", &password)
         .await
-        .context("PLAIN works, too")?;
+        .context("PLAIN login failed")?;
 
     organisation.provider.stop()?;
     assert!(organisation.compare().is_err());
     assert!(
         organisation.client("ada", &password).await.is_some(),
-        "an outage drops nobody"
+        "a provider outage must not lock users out"
     );
     organisation.provider.restart()?;
     organisation.provider.rotate_keys()?;
@@ -234,7 +235,7 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
     let mut phone = organisation
         .client("ada", &password)
         .await
-        .context("the provider still has her")?;
+        .context("login failed although the provider still has the user")?;
 
     organisation.provider.remove_person("ada")?;
     organisation.compare()?;
@@ -242,7 +243,7 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
         phone
             .end()
             .await
-            .context("an error")?
+            .context("expected a stream error")?
             .to_xml()
             .contains("no active account")
     );
@@ -276,7 +277,7 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     kim.get(&back).redirects_to("/");
     replay.get(&back).says(403, "used already");
 
-    // A device password and a browser's password are for chat only.
+    // Device and browser passwords are only valid for chat.
     let password = generated(&kim.post("/account", "/account/devices", &[("name", "Phone")]));
     web(first)
         .post_raw("/account/login", &[("address", "kim"), ("password", &password)])
@@ -284,7 +285,7 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     let mut phone = organisation
         .client("kim", &password)
         .await
-        .context("the device password works")?;
+        .context("login with the device password failed")?;
     let commands = format!(
         "<command xmlns='{}' node='http://jabber.org/protocol/admin#add-user'/>",
         ns::COMMANDS
@@ -303,10 +304,10 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     let id = kim.get("/account").field("id");
     kim.post("/account", "/account/devices/end", &[("id", &id)])
         .redirects_to("/account?done=device");
-    assert!(phone.end().await.context("an error")?.to_xml().contains("logged out"));
+    assert!(phone.end().await.context("expected a stream error")?.to_xml().contains("logged out"));
     assert!(organisation.client("kim", &password).await.is_none());
 
-    // Ending a lost browser also ends its login here. It could make a new password otherwise.
+    // Revoking a lost browser also ends its portal session, which could otherwise generate a new password.
     let mut lost = web(first);
     organisation.sign_on(&mut lost, "kim", "/chat")?.redirects_to("/chat");
     lost.get("/chat").says(200, "data-password");
@@ -376,7 +377,7 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     browser.get("/").redirects_to("/login");
     assert!(!server.home().hearth(&["admin", "list"], "")?.contains("ada@"));
 
-    // Somebody else may have made an account with that name.
+    // The local account may have been created by someone else, so its password must not grant the SSO role.
     server.home().add_account("cto", PASSWORD)?;
     server
         .home()

@@ -1,4 +1,4 @@
-//! The page and the commands for sources of accounts, with the SQLite database of a shop.
+//! Managing authentication backends through the admin console and the CLI, using a sample shop's SQLite database.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::fixture::{Fixture, OTHER, TIMEOUT, eventually, home};
 
 const QUERY: &str = "SELECT password FROM users WHERE name = ?";
 
-/// Makes the database of a shop, and returns its URL. Each password is the name, backwards.
+/// Creates the shop database and returns its URL. Each password is the username reversed.
 pub(crate) fn shop(directory: &Path) -> Result<String> {
     const SCRIPT: &str = r#"
 import sqlite3, sys
@@ -30,7 +30,7 @@ with sqlite3.connect(sys.argv[1]) as shop:
     Ok(format!("sqlite:{}", file.display()))
 }
 
-/// A configuration that lets backends open the shop in this directory, and a file that does not exist.
+/// Returns a configuration that allows backends to open the shop database in `directory` and one nonexistent file.
 pub(crate) fn home_with_shop(directory: &Path) -> Result<Home> {
     let files = format!("{},/nowhere/shop.db", directory.join("shop.db").display());
     Ok(home()?.with("HEARTH_DATABASE__BACKEND_FILES", &files))
@@ -83,7 +83,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     send("/sources/edit", &[("name", "My shop")]).says(422, "lowercase letters");
     assert!(
         !fixture.hearth(&["auth-backend", "list"])?.contains("shop"),
-        "tests and errors change nothing"
+        "connection tests and failed saves must not change anything"
     );
 
     send("/sources/edit", &[]).confirms(&list, "The source was saved.");
@@ -157,7 +157,7 @@ fn a_secret_is_never_shown_and_goes_only_to_its_own_server() -> Result<()> {
     fixture.hearth(&["host", "delete", OTHER, "--confirm", OTHER])?;
     assert!(
         !fixture.hearth(&["auth-backend", "list"])?.contains(OTHER),
-        "the sources go with their host"
+        "deleting a host must delete its backends"
     );
     Ok(())
 }

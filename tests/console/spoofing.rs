@@ -1,4 +1,4 @@
-//! Spoofed host names, client addresses, form fields and headers.
+//! Spoofed hostnames, client IP addresses, form fields and headers.
 
 use anyhow::Result;
 use tests::support::process::DOMAIN;
@@ -49,7 +49,7 @@ fn requests_with_a_foreign_host_name_are_refused() -> Result<()> {
     Ok(())
 }
 
-/// Asserts the security headers, except for a response without a body, which HTTP itself sends to invalid requests.
+/// Asserts the security headers, except on the empty responses that the HTTP layer sends for malformed requests.
 #[track_caller]
 fn assert_security_headers_if_page(answer: &Answer) {
     if !answer.body.is_empty() {
@@ -87,7 +87,7 @@ fn a_link_cannot_show_a_notice_of_its_own() -> Result<()> {
         assert!(!owner.get(&link).body.contains(text), "{link}");
     }
     let other = fixture.logged_in("reader").get(link);
-    assert!(!other.body.contains(NOTICE), "a notice is only for its login");
+    assert!(!other.body.contains(NOTICE), "a notice must only appear in its own session");
     Ok(())
 }
 
@@ -127,7 +127,7 @@ fn unknown_form_fields_are_ignored() -> Result<()> {
     Ok(())
 }
 
-/// Asks for the login form through a proxy on this machine that sends this header.
+/// Requests the login form as if through a local reverse proxy that adds `header`.
 fn through_proxy(fixture: &Fixture, header: (&str, &str)) -> Answer {
     fixture.stranger().send("GET", "/login", &[header], "")
 }
@@ -144,7 +144,7 @@ fn a_proxy_on_this_machine_is_refused_until_it_is_listed() -> Result<()> {
     assert_eq!(
         fixture.stranger().get("/login").status,
         200,
-        "a browser here needs no proxy"
+        "direct local requests must still work"
     );
     Ok(())
 }
@@ -246,7 +246,7 @@ fn following_every_link_changes_nothing() -> Result<()> {
     }
     assert!(seen.len() > 20, "{seen:?}");
     assert_eq!(count(&mut owner), recorded);
-    // The list of accounts has the last logins, which are written with a delay. Everything else must be unchanged.
+    // The account list includes last-login times, which are written lazily. Everything else must be unchanged.
     let names = |state: &[String]| {
         state[0]
             .lines()

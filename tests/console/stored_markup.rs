@@ -1,4 +1,4 @@
-//! Stored markup in a real browser: nothing of it runs, and no page even triggers the content security policy.
+//! Stored XSS tests in a real browser. No payload may run, or even cause a Content Security Policy (CSP) violation.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
@@ -19,7 +19,7 @@ const MARKUP: &[&str] = &[
     "{{7*7}}\u{2028}<style>*{display:none}</style>",
 ];
 
-/// Script that returns the violations of the content security policy on this page, and whether injected code has run.
+/// Script that returns the page's CSP violations, and `true` if no injected code has run.
 const CHECK_PAGE: &str = "const done = arguments[0]; const seen = []; \
     const observer = new ReportingObserver((reports) => seen.push(...reports.map((it) => it.body.blockedURL || 'inline')), \
     { types: ['csp-violation'], buffered: true }); observer.observe(); \
@@ -47,7 +47,7 @@ async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
             .replace('\'', "&apos;")
             .replace('"', "&quot;");
         let bob = format!("bob@{DOMAIN}").parse()?;
-        // The server may refuse some of these as a resource, which is fine too.
+        // It is also fine if the server rejects the payload as a resource.
         let _session = match connect.log_in(&bob, PASSWORD).await {
             Ok(stream) => stream.bind(&escaped).await.ok(),
             Err(_) => None,
@@ -56,7 +56,7 @@ async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
         for path in ["/sessions", "/audit", &alice, &search, "/accounts", "/administrators"] {
             browser.open(&format!("{console}{path}")).await?;
             let found = browser.page.execute_async(CHECK_PAGE, Vec::new()).await?;
-            let found = found.as_array().context("the script returns a list")?;
+            let found = found.as_array().context("script did not return an array")?;
             ensure!(
                 found[0] == json!([]) && found[1] == json!(true),
                 "{payload} at {path}: {found:?}"

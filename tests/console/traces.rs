@@ -1,4 +1,4 @@
-//! "Where is my message?" in the console, the API and the command line.
+//! Delivery traces in the admin console, the API and the CLI.
 
 use anyhow::{Result, anyhow, ensure};
 use protocol::{Element, ns};
@@ -16,13 +16,13 @@ async fn log_in(fixture: &Fixture, name: &str, resource: &str) -> Result<Client>
     client.map_err(|it| anyhow!("{it:?}"))
 }
 
-/// Waits until the server has handled what the client has sent, also to Bob.
+/// Waits until the server has processed everything the client has sent, including stanzas addressed to Bob.
 async fn settle(client: &mut Client) {
     let bob = format!("bob@{DOMAIN}");
     client.ask("get", Some(&bob), "<ping xmlns='urn:xmpp:ping'/>").await;
 }
 
-/// Each message as its outcome, and its steps with their resources.
+/// Formats each traced message as `outcome: step(resource) …`.
 fn ways(found: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let way = |message: &Value| {
@@ -54,7 +54,7 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
     let waiting = block_in_place(|| ways(&program.post("/traces/search", &search).json()));
     ensure!(
         waiting.len() == 1 && waiting[0].starts_with("waiting:"),
-        "a copy is no delivery: {waiting:?}"
+        "a carbon must not count as delivery: {waiting:?}"
     );
     for step in [
         "archived stored-offline",
@@ -71,7 +71,7 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
     let mut phone = log_in(&fixture, "bob", "phone").await?;
     phone.send("<enable xmlns='urn:xmpp:sm:3'/><presence/>").await;
     phone.message().await;
-    // The stored message comes first.
+    // The offline message is the first stanza, so `h='1'` acks it.
     phone
         .send("<a xmlns='urn:xmpp:sm:3' h='1'/><r xmlns='urn:xmpp:sm:3'/>")
         .await;

@@ -1,4 +1,4 @@
-//! An uploaded file: from a chat client to another user, and to the console.
+//! HTTP file upload, from the slot request through download to deletion in the admin console.
 
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
@@ -21,9 +21,9 @@ async fn a_picture_is_uploaded_read_and_deleted_by_an_administrator() -> Result<
     let stream = connect.log_in(&alice, PASSWORD).await.map_err(|it| anyhow!("{it:?}"))?;
     let mut client = stream.bind("x").await.map_err(|it| anyhow!("{it:?}"))?;
     let slot = client.ask("get", Some(&format!("upload.{DOMAIN}")), REQUEST).await;
-    let slot = slot.find("slot", "urn:xmpp:http:upload:0").context("a slot")?;
-    // Some clients refuse addresses without TLS.
-    let port = fixture.server.addresses().http_tls.context("a listener")?.port();
+    let slot = slot.find("slot", "urn:xmpp:http:upload:0").context("no upload slot")?;
+    // Some clients only accept HTTPS URLs.
+    let port = fixture.server.addresses().http_tls.context("no HTTPS listener")?.port();
     let origin = format!("https://{DOMAIN}:{port}");
     let path = |name: &str| {
         let url = slot
@@ -31,10 +31,11 @@ async fn a_picture_is_uploaded_read_and_deleted_by_an_administrator() -> Result<
             .and_then(|found| found.get("url"));
         url.and_then(|url| url.strip_prefix(&origin)).map(str::to_owned)
     };
-    let (put, get) = (path("put").context("an address")?, path("get").context("an address")?);
+    let put = path("put").context("no PUT URL")?;
+    let get = path("get").context("no GET URL")?;
 
     block_in_place(|| {
-        let mut web = Browser::new(fixture.server.addresses().http.context("a listener")?);
+        let mut web = Browser::new(fixture.server.addresses().http.context("no HTTP listener")?);
         assert_eq!(
             web.send("PUT", &put, &[("Content-Type", "image/jpeg")], "MEOW!").status,
             201
@@ -46,7 +47,7 @@ async fn a_picture_is_uploaded_read_and_deleted_by_an_administrator() -> Result<
         let program = fixture.program("owner", &["owner"]);
         let files: Value = program.get(&format!("/files?owner=alice@{DOMAIN}")).is(200).json();
         assert_eq!((&files["total"], &files["total_bytes"]), (&json!(1), &json!(5)));
-        let id = files["files"][0]["id"].as_str().context("an ID")?;
+        let id = files["files"][0]["id"].as_str().context("file has no ID")?;
         owner
             .post("/", "/files/delete", &[("id", id)])
             .confirms("/files", "The file was deleted.");

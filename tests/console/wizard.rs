@@ -1,4 +1,4 @@
-//! The setup wizard in a real browser: from a new server to two people chatting, each in a browser.
+//! The setup wizard in a real browser, from a fresh install to two users chatting in the web client.
 
 use anyhow::{Context as _, Result, ensure};
 use testkit::{
@@ -18,7 +18,7 @@ use crate::{
     fixture::{PASSWORD, setup_token},
 };
 
-/// A server without any configuration except its addresses.
+/// Returns a configuration that sets nothing but listen addresses.
 fn unconfigured() -> Result<Home> {
     let mut home = Home::new()?.without("HEARTH_DOMAIN").without("HEARTH_DATABASE__URL");
     for key in [
@@ -37,7 +37,7 @@ fn unconfigured() -> Result<Home> {
     Ok(home)
 }
 
-/// Opens the link that the terminal shows.
+/// Opens the setup link printed to the terminal.
 async fn open_link(browser: &Chromium, console: &str, server: &Server) -> Result<()> {
     let token = block_in_place(|| setup_token(server.home()))?;
     browser.open(&format!("{console}/setup?token={token}")).await?;
@@ -48,7 +48,7 @@ async fn open_link(browser: &Chromium, console: &str, server: &Server) -> Result
 async fn the_wizard_leads_from_its_link_to_the_first_message_in_six_actions() -> Result<()> {
     chat_page::require_client()?;
     let server = block_in_place(|| unconfigured()?.start())?;
-    let console = format!("http://{}", server.addresses().admin.context("the console listens")?);
+    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
     let browser = Chromium::start().await?;
     browser.open(&format!("{console}/setup")).await?;
     browser.check_layout(SCREENS, "setup").await?;
@@ -78,7 +78,7 @@ async fn the_wizard_leads_from_its_link_to_the_first_message_in_six_actions() ->
 async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
     let server = block_in_place(|| unconfigured()?.start())?;
-    let console = format!("http://{}", server.addresses().admin.context("the console listens")?);
+    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
     let browser = Chromium::start().await?;
     open_link(&browser, &console, &server).await?;
     browser.type_into("#domain", "chat.test").await?;
@@ -120,7 +120,7 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
         let jid = format!("romeo@{DOMAIN}");
         server.home().hearth(&["admin", "grant", &jid, "--role", "owner"], "")
     })?;
-    let console = format!("http://{}", server.addresses().admin.context("the console listens")?);
+    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
     let browser = Chromium::start().await?;
     browser.log_in(&console, "romeo").await?;
     browser.open(&format!("{console}/me/second-factor")).await?;
@@ -134,7 +134,7 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
     browser.check_layout(&[DESKTOP], "second-factor-secret").await?;
     let text = browser.text().await?;
     let secret = text.split("Secret: ").nth(1).and_then(|rest| rest.lines().next());
-    let app = AuthenticatorApp::from_text(secret.context("the secret is shown")?.trim());
+    let app = AuthenticatorApp::from_text(secret.context("secret not shown")?.trim());
     browser.type_into("#code", &app.code()).await?;
     browser.click("main .form button").await?;
     browser.until("Save these codes").await?;
@@ -144,7 +144,7 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
     browser.until("Confirm that it is you").await?;
     browser.check_layout(&[DESKTOP], "proof-with-code").await?;
 
-    // Without its cookies, the browser is not logged in.
+    // Clearing cookies logs the browser out.
     browser.page.delete_all_cookies().await?;
     browser.open(&format!("{console}/login")).await?;
     browser.type_into("#address", "romeo").await?;
@@ -158,7 +158,7 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()> {
     let server = Server::start()?;
-    let console = https(server.addresses().admin_tls.context("the console listens with TLS")?);
+    let console = https(server.addresses().admin_tls.context("console has no TLS listener")?);
     let browser = Chromium::start_trusting(&server).await?;
     browser.open(&console).await?;
     browser.until("has no administrator yet").await?;
@@ -169,7 +169,7 @@ async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()
     create_administrator(&browser).await?;
     let cookies = browser.page.get_all_cookies().await?;
     let login = cookies.iter().find(|cookie| cookie.name() == "__Host-hearth");
-    let login = login.with_context(|| format!("no login among {cookies:?}"))?;
+    let login = login.with_context(|| format!("no session cookie among {cookies:?}"))?;
     ensure!(
         login.http_only() == Some(true) && login.secure() == Some(true),
         "{login:?}"
@@ -178,7 +178,7 @@ async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()
     let mut cookies = seen.as_str().unwrap_or_default().split_terminator("; ");
     ensure!(
         cookies.all(|it| it.starts_with("hearth-time-zone=")),
-        "scripts see {seen}"
+        "cookies visible to scripts: {seen}"
     );
 
     browser.click(".side a[href='/accounts']").await?;

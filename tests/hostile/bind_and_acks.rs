@@ -1,4 +1,4 @@
-//! Items 100 to 112: resource binding, acknowledgements, resumption, and clients that do not read.
+//! Items 100 to 112: resource binding, acks, resumption and clients that stop reading.
 
 use std::collections::BTreeSet;
 
@@ -55,17 +55,18 @@ fn without_binding() -> Vec<Row> {
     ]
 }
 
-/// A bound client with stream management, and its id for resumption.
+/// Returns a bound client with stream management enabled, and its resumption ID.
 async fn with_stream_management(fixture: &mut Fixture) -> (Attacker, String) {
     let mut attacker = fixture.attacker_in(Bound).await;
     let enable = format!("<enable xmlns='{}' resume='true'/>", ns::STREAM_MANAGEMENT);
     attacker.send(enable.as_bytes(), 0).await;
     let enabled = attacker.wire.element().await;
-    let id = enabled.get("id").expect("the stream can be resumed").to_owned();
+    let id = enabled.get("id").expect("stream should be resumable").to_owned();
     (attacker, id)
 }
 
-/// Items 100 and 101: the server names an empty resource. A resource in use moves to the new client.
+/// Items 100 and 101: the server generates a resource if the requested one is empty, and binding a resource that is in
+/// use displaces the old session.
 #[tokio::test]
 async fn a_resource_has_one_session() {
     for transport in Transport::ALL {
@@ -76,7 +77,7 @@ async fn a_resource_has_one_session() {
         let jid = answer
             .find("bind", ns::BIND)
             .and_then(|bind| bind.find("jid", ns::BIND));
-        let jid: Jid = jid.expect("item 100: a JID").own_text().parse().unwrap();
+        let jid: Jid = jid.expect("item 100: missing JID").own_text().parse().unwrap();
         assert!(
             jid.resource().is_some_and(|resource| resource.len() >= 16),
             "item 100: {jid}"
@@ -106,7 +107,7 @@ async fn the_number_of_sessions_is_limited() {
         let mut more = fixture.attacker_in(Authenticated).await;
         more.send(bind("more").as_bytes(), 0).await;
         let refusal = more.wire.element().await;
-        let error = refusal.find("error", ns::CLIENT).expect("item 103: refused");
+        let error = refusal.find("error", ns::CLIENT).expect("item 103: expected an error");
         assert!(
             error.find("resource-constraint", ns::STANZA_ERRORS).is_some(),
             "item 103: {error:?}"
@@ -119,14 +120,14 @@ async fn the_number_of_sessions_is_limited() {
         leaving.send(b"</stream:stream>", 0).await;
         leaving.expects(&Closed, "item 103").await;
         until(|| fixture.server.router.directory().len() < 5).await;
-        more.expects(&NoReply, "item 103: a session ended, so there is room")
+        more.expects(&NoReply, "item 103: closing a session frees a slot")
             .await;
         drop((sessions, more));
         fixture.expect_clean().await;
     }
 }
 
-/// Items 105 and 107: impossible counts, and enabling twice.
+/// Items 105 and 107: invalid ack counts, and enabling stream management twice.
 #[tokio::test]
 async fn impossible_acknowledgements_are_refused() {
     let high: &[&str] = &["handled-count-too-high"];
@@ -161,7 +162,8 @@ async fn impossible_acknowledgements_are_refused() {
     }
 }
 
-/// Item 106: an id cannot be used by another account, nor with a changed character. The owner's stream is unaffected.
+/// Item 106: a resumption ID fails if another account uses it or if it is tampered with. The owner's stream is
+/// unaffected.
 #[tokio::test]
 async fn only_its_owner_can_resume_a_stream() {
     for transport in Transport::ALL {
@@ -186,8 +188,8 @@ async fn only_its_owner_can_resume_a_stream() {
     }
 }
 
-/// Items 108 and 109: one of two clients that resume the same stream gets it, whether its first connection is lost or
-/// not.
+/// Items 108 and 109: when two clients race to resume a stream, exactly one ends up with it, whether or not the
+/// original connection is still open.
 #[tokio::test]
 async fn a_stream_has_one_owner_after_concurrent_resumptions() {
     for transport in Transport::ALL {
@@ -208,7 +210,7 @@ async fn a_stream_has_one_owner_after_concurrent_resumptions() {
             for racer in &mut racers {
                 outcomes.push(racer.wire.element().await.name.to_string());
             }
-            // The second one may find the stream resumed by the first one, and take it over. It still has one owner.
+            // Both can succeed if the second resumes from the first, in which case the first must be disconnected.
             let resumed = outcomes.iter().filter(|name| *name == "resumed").count();
             assert!(resumed >= 1, "item 109: {outcomes:?}");
             if resumed == 2 {
@@ -219,7 +221,7 @@ async fn a_stream_has_one_owner_after_concurrent_resumptions() {
                         endings += 1;
                     }
                 }
-                assert_eq!(endings, 1, "item 109: one of the two lost the stream to the other");
+                assert_eq!(endings, 1, "item 109: exactly one client must lose the stream");
             }
             for racer in &mut racers {
                 racer.send(b"</stream:stream>", 0).await;
@@ -230,7 +232,7 @@ async fn a_stream_has_one_owner_after_concurrent_resumptions() {
     }
 }
 
-/// Item 110: a client that never acknowledges is disconnected. The messages sent to it are kept.
+/// Item 110: a client that never acks is disconnected without losing its messages.
 #[tokio::test]
 async fn unacknowledged_messages_are_not_lost() {
     const MESSAGES: usize = 700;
@@ -262,14 +264,14 @@ async fn unacknowledged_messages_are_not_lost() {
         let mut missing: BTreeSet<String> = (0..MESSAGES).map(|number| number.to_string()).collect();
         while !missing.is_empty() {
             let body = back.message().await.find("body", ns::CLIENT).unwrap().own_text();
-            assert!(missing.remove(&body), "item 110: {body} came twice");
+            assert!(missing.remove(&body), "item 110: {body} was delivered twice");
         }
         drop(back);
         fixture.expect_clean().await;
     }
 }
 
-/// Item 111: ten thousand requests for acknowledgements are all answered, without a delay for others.
+/// Item 111: each of 10,000 ack requests gets a response, without delaying other users.
 #[tokio::test]
 async fn a_flood_of_acknowledgement_requests_is_answered() {
     for transport in Transport::ALL {
@@ -288,7 +290,7 @@ async fn a_flood_of_acknowledgement_requests_is_answered() {
     }
 }
 
-/// Item 112: a client that does not read is disconnected, and does not block those who write to it.
+/// Item 112: a client that stops reading is disconnected and does not block senders.
 #[tokio::test]
 async fn a_client_that_does_not_read_is_disconnected() {
     for transport in Transport::ALL {
@@ -307,7 +309,7 @@ async fn a_client_that_does_not_read_is_disconnected() {
             .to(to.clone())
             .child(&body)
             .to_xml();
-        // One after another, so that they fill the socket: those that find no room in the inbox are dropped.
+        // Send one at a time so that the socket buffer fills up. A burst would overflow the inbox and be dropped.
         let mut tybalt = fixture.server.user("tybalt").await;
         for _ in 0..160 {
             tybalt.send(&message).await;

@@ -1,4 +1,4 @@
-//! Resource leaks: after thousands of broken connections the server must not use more memory or descriptors.
+//! Checks that thousands of aborted connections leak neither memory nor file descriptors.
 //!
 //! `HEARTH_CYCLES` sets the number of connections.
 
@@ -17,13 +17,12 @@ use tokio::{
 };
 
 const DEFAULT_CYCLES: u32 = 2_000;
-/// Number of concurrent connections.
 const CONCURRENT_CONNECTIONS: usize = 32;
-/// Allowed growth of memory after warming up, for pools and allocators.
+/// Memory growth allowed after warm-up, to account for pools and allocator overhead.
 const GROWTH_KIB: u64 = 24 * 1024;
 /// Descriptors that database pools may open after warming up.
 const SPARE_DESCRIPTORS: usize = 8;
-/// Timeout for the server to close the last connections. Longer than its timeout for a TLS handshake.
+/// Time allowed for the server to close the last connections. Must exceed its TLS handshake timeout.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const STARTTLS: &str = "<starttls xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>";
 const PASSWORD: &str = "Vom Eise befreit";
@@ -31,7 +30,7 @@ const PASSWORD: &str = "Vom Eise befreit";
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_connections_leak_no_memory_or_descriptors() {
     let cycles = std::env::var("HEARTH_CYCLES").map_or(DEFAULT_CYCLES, |cycles| cycles.parse().unwrap());
-    // No limit for new connections: with a full backlog the kernel would drop some, which is not under test.
+    // Disable the accept rate limit, or the backlog would fill up and the kernel would drop connections.
     let no_limit = ("HEARTH_PROPERTIES__CONNECTIONS__ACCEPTS_PER_SECOND", "0");
     let home = Home::new().unwrap().with(no_limit.0, no_limit.1);
     let home = home.with_database().unwrap();
@@ -47,7 +46,7 @@ async fn broken_connections_leak_no_memory_or_descriptors() {
 
     let grown = resident_kib(&server).saturating_sub(kib);
     println!("{cycles} cycles: {descriptors} descriptors, {kib} KiB, then {grown} KiB more");
-    assert!(grown <= GROWTH_KIB, "{kib} KiB of memory have grown by {grown}");
+    assert!(grown <= GROWTH_KIB, "memory grew by {grown} KiB from {kib} KiB");
     let account = format!("mallory@{DOMAIN}").parse().unwrap();
     let login = Connect::DirectTls(addresses.c2s_tls).log_in(&account, PASSWORD).await;
     assert!(login.is_ok(), "the server still accepts logins");
@@ -62,7 +61,7 @@ async fn run(numbers: std::ops::Range<u32>, plain: SocketAddr, tls: SocketAddr) 
         .await;
 }
 
-/// One broken connection. The number selects how it breaks.
+/// Opens and aborts one connection. `number` selects the point at which it aborts.
 async fn cycle(number: u32, plain: SocketAddr, tls: SocketAddr) {
     let header = header(DOMAIN);
     let cut = header.len() * (number as usize % 97) / 97;
@@ -89,13 +88,13 @@ async fn cycle(number: u32, plain: SocketAddr, tls: SocketAddr) {
     }
 }
 
-/// A client that disconnects in the middle of a stanza after the login.
+/// Logs in, then disconnects in the middle of a stanza.
 async fn disconnect_in_stanza(tls: SocketAddr) {
     let account: Jid = format!("mallory@{DOMAIN}").parse().unwrap();
     let unbound = Connect::DirectTls(tls)
         .log_in(&account, PASSWORD)
         .await
-        .expect("the password is right");
+        .expect("login should succeed");
     if let Ok(mut client) = unbound.bind("sofa").await {
         client.send("<presence/><message to='nobody@localhost'><bod").await;
     }
@@ -109,7 +108,7 @@ async fn connect(number: u32, to: SocketAddr) -> TcpStream {
     socket.connect(to).await.unwrap()
 }
 
-/// Sends these bytes and disconnects: at once, or after reading a response.
+/// Sends `bytes` and disconnects, either immediately or after reading a response.
 async fn send_and_disconnect(number: u32, to: SocketAddr, bytes: &[u8]) {
     let mut socket = connect(number, to).await;
     // Write errors are expected: the server may have closed the connection.
@@ -120,7 +119,7 @@ async fn send_and_disconnect(number: u32, to: SocketAddr, bytes: &[u8]) {
     }
 }
 
-/// Waits until at most `most` descriptors are open and their number no longer falls.
+/// Waits until the number of open descriptors is at most `most` and has stopped falling.
 async fn settle(server: &Server, most: usize) {
     let settling = async {
         let mut look = tokio::time::interval(Duration::from_secs(1));
@@ -137,7 +136,7 @@ async fn settle(server: &Server, most: usize) {
     let in_time = tokio::time::timeout(TIMEOUT, settling).await;
     assert!(
         in_time.is_ok(),
-        "{} descriptors are open, {most} at most were",
+        "{} descriptors are open, expected at most {most}",
         descriptors(server)
     );
 }
@@ -146,7 +145,7 @@ fn descriptors(server: &Server) -> usize {
     fs::read_dir(format!("/proc/{}/fd", server.id())).unwrap().count()
 }
 
-/// Anonymous memory of the process, without file pages, which the kernel manages.
+/// Returns the process's anonymous RSS, which excludes kernel-managed file-backed pages.
 pub(crate) fn resident_kib(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();

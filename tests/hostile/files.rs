@@ -1,4 +1,4 @@
-//! Uploads that do not end and downloads that nobody reads take little memory, wherever the files are stored.
+//! Stalled uploads and downloads must use little memory with every file store.
 
 use std::{fs, net::Ipv4Addr, sync::Arc};
 
@@ -13,17 +13,17 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
 
-/// Number of uploads that one account may have at the same time.
+/// Maximum concurrent uploads per account.
 const UPLOADS: usize = 8;
-/// Bytes that the client of such an upload sends. That is nearly two parts for S3.
+/// Bytes sent before an upload stalls: just under two S3 multipart parts.
 const UPLOADED_BYTES: usize = 10_000_000;
-/// Size of the file that is downloaded. It is more than the buffers of the operating system take.
+/// Size of the downloaded file, chosen to exceed the kernel's socket buffers.
 const FILE_BYTES: usize = 10_000_000;
-/// Number of downloads that one address may have at the same time.
+/// Maximum concurrent downloads per IP address.
 const DOWNLOADS: usize = 200;
-/// Allowed growth of the server's memory in that test.
+/// Allowed server memory growth.
 const GROWTH_KIB: u64 = 50 * 1024;
-/// Bytes that the kernel may keep for each download. By default it takes up to 4 MiB.
+/// Allowed kernel send queue size per download. The kernel's default is up to 4 MiB.
 const UNSENT_BYTES: usize = 256 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,25 +59,28 @@ async fn further_downloads_of_an_address_wait_and_those_of_others_do_not() {
     let path = uploaded_file(&server, &mut owner).await;
     let mut other = download(&server, &path, Ipv4Addr::new(127, 0, 0, 2)).await;
     expect_status(&mut other, 200).await;
-    assert!(waiting.read_u8().now_or_never().is_none(), "it has no answer yet");
+    assert!(waiting.read_u8().now_or_never().is_none(), "the excess download must still be waiting");
     downloads.pop();
     expect_status(&mut waiting, 200).await;
 }
 
-/// Bytes that the kernel keeps for the clients of a port.
+/// Returns the total size of the kernel send queues for connections to `port`.
 fn unsent_bytes(port: u16) -> usize {
     let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
     let of_socket = |line: &str| {
-        // Number, local address, remote address, state, sending queue:receiving queue.
+        // Columns: slot, local address, remote address, state, tx_queue:rx_queue.
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (sending, _) = fields[4].split_once(':')?;
         let is_ours = fields[1].ends_with(&format!(":{port:04X}"));
-        usize::from_str_radix(sending, 16).ok().filter(|_| is_ours)
+        if !is_ours {
+        return None;
+        }
+        usize::from_str_radix(sending, 16).ok()
     };
     sockets.lines().filter_map(of_socket).sum()
 }
 
-/// Sets the property `files.store`, and the properties for S3.
+/// Sets `files.store` and the S3 properties.
 fn with_store(home: Home, store: &str, s3: &S3Server) -> Home {
     let s3 = s3.settings();
     home.with("HEARTH_PROPERTIES__FILES__STORE", store)
@@ -87,7 +90,7 @@ fn with_store(home: Home, store: &str, s3: &S3Server) -> Home {
         .with("HEARTH_PROPERTIES__FILES__S3_SECRET", &s3.secret)
 }
 
-/// Begins as many uploads as an account may have. They stop before their end.
+/// Starts the maximum number of uploads for one account and leaves them unfinished.
 pub(crate) async fn unfinished_uploads(server: &Server, owner: &mut Client) -> Vec<TcpStream> {
     let mut uploads = Vec::new();
     for _ in 0..UPLOADS {
@@ -97,7 +100,7 @@ pub(crate) async fn unfinished_uploads(server: &Server, owner: &mut Client) -> V
     uploads
 }
 
-/// Uploads a file, and begins `count` downloads of it over TLS. Those that need not wait read only the first bytes.
+/// Uploads a file and starts `count` downloads over TLS. Those within the concurrency limit read only the status code.
 pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count: usize) -> Vec<TlsStream<TcpStream>> {
     let path = uploaded_file(server, owner).await;
     let mut downloads = Vec::new();
@@ -111,17 +114,17 @@ pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count:
     downloads
 }
 
-/// Uploads a file, and returns the path for downloads.
+/// Uploads a file and returns its download path.
 async fn uploaded_file(server: &Server, owner: &mut Client) -> String {
     let (mut upload, path) = upload(server, owner, FILE_BYTES, FILE_BYTES).await;
     expect_status(&mut upload, 201).await;
     path
 }
 
-/// Requests a file over TLS, from this address.
+/// Requests a file over TLS from the source address `from`.
 async fn download(server: &Server, path: &str, from: Ipv4Addr) -> TlsStream<TcpStream> {
     let socket = TcpSocket::new_v4().unwrap();
-    // Otherwise the client's own buffer would take much of the file.
+    // Keep the receive buffer from absorbing much of the file.
     socket.set_recv_buffer_size(4096).unwrap();
     socket.bind((from, 0).into()).unwrap();
     let socket = socket.connect(server.addresses().http_tls.unwrap()).await.unwrap();
@@ -132,15 +135,15 @@ async fn download(server: &Server, path: &str, from: Ipv4Addr) -> TlsStream<TcpS
     download
 }
 
-/// Asks for a slot of `size` bytes, and sends `sent` bytes to it. Returns the connection, and the path for downloads.
+/// Requests a slot for `size` bytes and uploads `sent` bytes. Returns the connection and the download path.
 async fn upload(server: &Server, owner: &mut Client, size: usize, sent: usize) -> (TcpStream, String) {
     const UPLOAD: &str = "urn:xmpp:http:upload:0";
     let request = format!("<request xmlns='{UPLOAD}' filename='a' size='{size}'/>");
     let answer = owner.ask("get", Some(&format!("upload.{DOMAIN}")), &request).await;
     let [put, get] = ["put", "get"].map(|name| {
         let address = answer.find("slot", UPLOAD).and_then(|slot| slot.find(name, UPLOAD));
-        let url = address.and_then(|address| address.get("url")).expect("a slot");
-        url[url.find("/upload/").expect("the address of a file")..].to_owned()
+        let url = address.and_then(|address| address.get("url")).expect("response should contain a slot");
+        url[url.find("/upload/").expect("should be an upload URL")..].to_owned()
     });
     let mut upload = TcpStream::connect(server.addresses().http.unwrap()).await.unwrap();
     let head = format!("PUT {put} HTTP/1.1\r\nHost: {DOMAIN}\r\nContent-Length: {size}\r\n\r\n");

@@ -1,9 +1,8 @@
-//! Test fixture: a server, an attacker in some phase of a stream, two users who chat meanwhile, and checks for side
-//! effects.
+//! A server under attack, with two bystanders whose conversation reveals any side effects.
 //!
-//! Checked after every row: the attacker got the expected reaction and no secrets; the two users got each other's
-//! messages in order and nothing else; refusals were counted in the metrics. Checked after every table: no server task
-//! has panicked, and the number of tasks and sessions is the same as before.
+//! After each row, the fixture checks that the attacker got the expected response and no secrets, that the bystanders
+//! received their messages in order and nothing else, and that rejections were counted in the metrics. After each
+//! table, it checks that no server task panicked and that no tasks or sessions leaked.
 
 mod attacker;
 mod counters;
@@ -32,22 +31,21 @@ pub(crate) use attacker::{Attacker, authenticate, header_with};
 pub(crate) use row::on_every_transport;
 pub(crate) use row::{Expect, Phase, Row, Transport, row};
 
-/// A second domain of the server.
+/// A second virtual host.
 pub(crate) const OTHER_HOST: &str = "other.test";
 
-/// Number of panics outside of the tests' own code.
+/// Number of panics outside test code.
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
-/// A server with two users who chat.
+/// A server with the attacker's account and two connected bystanders.
 pub(crate) struct Fixture {
-    /// The server.
     pub(crate) server: Server,
     /// The attacker's account.
     pub(crate) mallory: Jid,
     transport: Transport,
-    /// One of the two users.
+    /// Sends canary messages to Juliet.
     pub(crate) romeo: Client,
-    /// The other user, who is the victim.
+    /// The victim.
     pub(crate) juliet: Client,
     messages_sent: u32,
     clients_started: u32,
@@ -58,25 +56,25 @@ pub(crate) struct Fixture {
 pub(crate) async fn check(transport: Transport, rows: Vec<Row>) {
     let mut fixture = Fixture::start(transport).await;
     for row in rows.iter().filter(|row| row.transports.contains(&transport)) {
-        // On the heap: without optimisation, the future would overflow the stack of the test's thread.
+        // Boxed because the future would overflow the test thread's stack in debug builds.
         Box::pin(fixture.run_row(row)).await;
     }
     fixture.expect_clean().await;
 }
 
 impl Fixture {
-    /// Starts a server that accepts all transports, and any number of wrong passwords.
+    /// Starts a server that accepts all transports and has lockout effectively disabled.
     pub(crate) async fn start(transport: Transport) -> Self {
         Box::pin(Self::start_with(transport, |_| {})).await
     }
 
-    /// Starts a server with other settings.
+    /// Like `start`, but lets `change` adjust the configuration.
     pub(crate) async fn start_with(transport: Transport, change: impl FnOnce(&mut Setup)) -> Self {
         count_panics();
         counters::count();
         let mut setup = Setup::default();
         setup.c2s.is_tls_required = false;
-        // All rows of a table use the same account, and a new connection brings no new burst.
+        // All rows share one account, and reconnecting does not refill its burst allowance.
         setup.c2s.rate.burst = 64 << 20;
         setup.auth.failures_per_address = 1_000_000;
         setup.auth.failures_per_account = 1_000_000;
@@ -98,7 +96,7 @@ impl Fixture {
         }
     }
 
-    /// Connects. The next thing to send is a stream header.
+    /// Opens a connection that is ready for a stream header.
     pub(crate) async fn connect(&self) -> Wire {
         match self.transport {
             Transport::Plain => Box::pin(Wire::plain(self.server.starttls)).await.unwrap(),
@@ -114,7 +112,7 @@ impl Fixture {
         }
     }
 
-    /// A client of the attacker in this phase of its stream, with its own resource.
+    /// Connects an attacker with a unique resource and advances it to `phase`.
     pub(crate) async fn attacker_in(&mut self, phase: Phase) -> Attacker {
         self.clients_started += 1;
         let mut attacker = Attacker::new(self.connect().await, &self.mallory, self.clients_started);
@@ -122,7 +120,7 @@ impl Fixture {
         attacker
     }
 
-    /// Runs one row.
+    /// Runs one row on a fresh connection and checks for side effects.
     pub(crate) async fn run_row(&mut self, row: &Row) {
         let title = format!(
             "item {} over {:?}, {:?}: {}",
@@ -139,7 +137,7 @@ impl Fixture {
         Box::pin(attacker.expects(&row.expect, &title)).await;
         assert!(
             !row.expect.is_refusal() || counters::refusals() > refusals,
-            "{title}: nothing was counted"
+            "{title}: no rejection counter was incremented"
         );
         let unexpected = self.receive_at_juliet(before, &title).await;
         match (&row.expect, unexpected.as_slice()) {
@@ -160,7 +158,7 @@ impl Fixture {
         assert!(unexpected.is_empty(), "{title}: juliet got {unexpected:?}");
     }
 
-    /// Juliet's full JID; `{victim}` in rows.
+    /// Returns Juliet's full JID, which rows refer to as `{victim}`.
     pub(crate) fn victim(&self) -> &Jid {
         &self.juliet.jid
     }
@@ -174,7 +172,7 @@ impl Fixture {
         text
     }
 
-    /// Stanzas that Juliet got besides Romeo's two messages, which must both arrive.
+    /// Sends a second canary, asserts that both it and `before` reach Juliet, and returns anything else she received.
     async fn receive_at_juliet(&mut self, before: String, title: &str) -> Vec<Element> {
         let after = self.send_from_romeo().await;
         let says = |message: &Element, text: &str| {
@@ -210,8 +208,8 @@ impl Fixture {
             ("host}", HOST),
         ];
         let (mut filled, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
-        // Some rows have megabytes. `read_until` is fast even in an unoptimised build.
-        while rest.read_until(b'{', &mut filled).expect("memory can be read") > 0 {
+        // Some rows are megabytes long, and `read_until` is fast even in debug builds.
+        while rest.read_until(b'{', &mut filled).expect("reading from a slice cannot fail") > 0 {
             if let Some((name, value)) = values.iter().find(|(name, _)| rest.starts_with(name.as_bytes())) {
                 filled.pop();
                 filled.extend_from_slice(value.as_bytes());
@@ -221,7 +219,7 @@ impl Fixture {
         filled
     }
 
-    /// Asserts that no server task has panicked, and that no task or session of the attacker is left.
+    /// Asserts that no server task panicked and that the attacker left no tasks or sessions behind.
     pub(crate) async fn expect_clean(&self) {
         let sessions = || self.server.router.directory().len();
         let is_clean = tokio::time::timeout(DEADLINE, poll_until(|| tasks() <= self.tasks && sessions() == 2));
@@ -240,24 +238,23 @@ impl Fixture {
 pub(crate) async fn until(condition: impl Fn() -> bool) {
     tokio::time::timeout(DEADLINE, poll_until(condition))
         .await
-        .expect("the condition is met in time");
+        .expect("timed out waiting for condition");
 }
 
 async fn poll_until(condition: impl Fn() -> bool) {
-    // There is no notification for this, so it polls.
     let mut look = tokio::time::interval(Duration::from_millis(20));
     while !condition() {
         look.tick().await;
     }
 }
 
-/// Number of tasks of this test, which has its own runtime.
+/// Returns the number of live tasks in this test's runtime.
 pub(crate) fn tasks() -> usize {
     Handle::current().metrics().num_alive_tasks()
 }
 
-/// Children of a delivered message, without the id of its row in the recipient's log (XEP-0359), which the server adds.
-/// An id that the attacker has invented is no such id.
+/// Serializes a delivered message's children, omitting the server-assigned stanza ID (XEP-0359). Forged stanza IDs are
+/// kept so that the test notices them.
 fn sent_children(message: &Element, recipient: &Jid) -> String {
     let mut children: Vec<_> = message.elements().collect();
     children.pop_if(|last| {
@@ -272,7 +269,7 @@ fn sent_children(message: &Element, recipient: &Jid) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// Counts panics with a hook: a task that panics does not fail the test by itself.
+/// Installs a hook that counts panics, since a panic in a spawned task does not fail the test.
 fn count_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

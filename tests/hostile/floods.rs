@@ -1,4 +1,4 @@
-//! Items 128, 129 and 133: small stanzas that cause much work, and rosters of maximum size.
+//! Items 128, 129 and 133: small stanzas that are expensive to process, and maximum-size rosters.
 
 use base::limits::Rate;
 use protocol::{Jid, StreamCondition, StreamError};
@@ -7,18 +7,18 @@ use testkit::server::Server;
 
 use crate::fixture::{Attacker, Fixture, Phase::*, Transport, until};
 
-/// Number of contacts of the attacker.
+/// Size of the attacker's roster.
 const CONTACTS: usize = 500;
 
-/// A rate limit with this burst, after which the stream is hardly read for the rest of the test.
+/// Returns a rate limit that effectively stops reading the stream once `burst` is used up.
 fn burst_only(burst: u32) -> Rate {
     Rate::per_second(1, burst)
 }
 
-/// Adds a contact with mutual subscription to one account's roster. The contact needs no account.
+/// Adds a mutual subscription to `account`'s roster only. The contact does not have to exist.
 async fn add_contact(server: &Server, account: &Jid, contact: &str) {
     let accounts = server.router.accounts();
-    let account = accounts.find(account).await.unwrap().expect("it exists");
+    let account = accounts.find(account).await.unwrap().expect("account should exist");
     let item = RosterItem {
         jid: contact.to_owned(),
         name: String::new(),
@@ -37,20 +37,20 @@ async fn add_contact(server: &Server, account: &Jid, contact: &str) {
         .unwrap();
 }
 
-/// Closes the session from the server's side, which works although its stream is not read. Then closes the attacker's
-/// side, for which the server would wait some seconds.
+/// Closes the session on the server side, which works even while the stream is throttled, then drops the connection so
+/// that the server does not wait several seconds for it.
 fn close_session(fixture: &Fixture, attacker: Attacker) {
     let session = fixture
         .server
         .router
         .directory()
         .find(&attacker.jid)
-        .expect("it is there");
+        .expect("session should exist");
     session.close(StreamError::new(StreamCondition::PolicyViolation));
     drop(attacker);
 }
 
-/// Item 128: sending presence counts against the rate limit for each contact.
+/// Item 128: a presence broadcast is charged against the rate limit once per contact.
 #[tokio::test]
 async fn a_flood_of_presence_to_many_contacts_is_rate_limited() {
     const SENT: usize = 100;
@@ -69,14 +69,14 @@ async fn a_flood_of_presence_to_many_contacts_is_rate_limited() {
         witness.presence().await;
         fixture.expect_chat_works("item 128").await;
         let more = witness.all().await.len();
-        assert!(more < 10, "item 128: {more} of {SENT} presences got through at once");
+        assert!(more < 10, "item 128: {more} of {SENT} presences got through unthrottled");
         drop(witness);
         close_session(&fixture, attacker);
         fixture.expect_clean().await;
     }
 }
 
-/// Item 129: a subscription request counts against the rate limit for the rows that it writes.
+/// Item 129: a subscription request is charged against the rate limit for the database rows it writes.
 #[tokio::test]
 async fn a_flood_of_subscription_requests_is_rate_limited() {
     const SENT: usize = 200;
@@ -95,7 +95,7 @@ async fn a_flood_of_subscription_requests_is_rate_limited() {
         fixture.expect_chat_works("item 129").await;
         assert!(
             pending_requests() < 20,
-            "item 129: {} of {SENT} subscriptions got through at once",
+            "item 129: {} of {SENT} subscriptions got through unthrottled",
             pending_requests()
         );
         close_session(&fixture, attacker);
@@ -103,7 +103,7 @@ async fn a_flood_of_subscription_requests_is_rate_limited() {
     }
 }
 
-/// Item 133: the size of a roster is limited, and it is not sent to clients that know its version.
+/// Item 133: roster size is limited, and clients with the current roster version are not sent it again.
 #[tokio::test]
 async fn a_roster_is_limited_in_size_and_not_sent_again_unchanged() {
     let mut fixture =
@@ -117,9 +117,9 @@ async fn a_roster_is_limited_in_size_and_not_sent_again_unchanged() {
     let refused = first.ask("set", None, one_more).await;
     assert_eq!(refused.get("type"), Some("error"), "item 133: {refused:?}");
     let whole = first.ask("get", None, "<query xmlns='jabber:iq:roster' ver=''/>").await;
-    let roster = whole.find("query", "jabber:iq:roster").expect("the roster");
+    let roster = whole.find("query", "jabber:iq:roster").expect("response should contain the roster");
     assert_eq!(roster.elements().count(), CONTACTS, "item 133");
-    let known = roster.get("ver").expect("a version").to_owned();
+    let known = roster.get("ver").expect("roster should have a version").to_owned();
     let versioned = format!("<query xmlns='jabber:iq:roster' ver='{known}'/>");
     for number in 0..20 {
         let mut again = fixture.server.client(&mallory, &format!("again{number}")).await;

@@ -1,4 +1,4 @@
-//! Data that an account may store, or send within the limits, must not need far more memory when the server reads it.
+//! Reading data that an account stored or sent within its limits must not take disproportionate memory.
 
 use futures_util::future::join_all;
 use testkit::client::Client;
@@ -6,13 +6,13 @@ use tests::support::process::{Home, Server};
 
 use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
 
-/// Allowed growth of the server's memory.
+/// Allowed server memory growth.
 const GROWTH_KIB: u64 = 100 * 1024;
-/// Number of sessions beside the first one. By default an account has ten.
+/// Number of sessions in addition to `owner`. The default limit is ten per account.
 const SESSIONS: usize = 9;
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 
-/// A server, and all sessions of one account.
+/// A server whose memory is being monitored, and one account with the maximum number of sessions.
 pub(crate) struct Attack {
     server: Server,
     peak: PeakMemory,
@@ -23,7 +23,7 @@ pub(crate) struct Attack {
 
 impl Attack {
     pub(crate) async fn begin() -> Self {
-        // With the usual rates this would take minutes.
+        // This would take minutes at the default rate limit.
         let home = Home::new().unwrap();
         let home = home.with("HEARTH_PROPERTIES__C2S__BYTES_PER_SECOND", "1000000000");
         let server = home.start().unwrap();
@@ -43,7 +43,7 @@ impl Attack {
         }
     }
 
-    /// All sessions but the first send this request at the same time. Each must get a result.
+    /// Sends a request concurrently from every session except `owner`, and asserts that each succeeds.
     async fn all_ask(&mut self, kind: &str, payload: &str) {
         let answers = self.sessions.iter_mut().map(|session| session.ask(kind, None, payload));
         for answer in join_all(answers).await {
@@ -55,7 +55,7 @@ impl Attack {
         self.end_within(GROWTH_KIB);
     }
 
-    /// Like [`Self::end`], with another allowed growth.
+    /// Asserts that memory grew by less than `growth_kib`, then stops the server.
     pub(crate) fn end_within(self, growth_kib: u64) {
         let grown = self.peak.kib() - self.kib_before;
         println!("{} of {} MiB", grown / 1024, growth_kib / 1024);
@@ -73,7 +73,7 @@ async fn large_messages_are_read_from_the_database_bit_by_bit() {
     for session in attack.sessions.iter_mut().chain([&mut attack.owner]) {
         session.available().await;
     }
-    // Only the first session reads. The messages for the others wait in the database.
+    // Only `owner` reads, so messages for the other sessions back up in the database.
     let (to, text) = (attack.owner.jid.to_bare(), "M".repeat(250_000));
     for number in 0..MESSAGES {
         let message = format!("<message to='{to}' type='chat' id='m{number}'><body>{text}</body></message>");
@@ -90,7 +90,7 @@ async fn large_messages_are_read_from_the_database_bit_by_bit() {
     attack.end();
 }
 
-/// As a tree, such an item needs 16 times its size.
+/// Parsed into a tree, each of these items takes 16 times its serialized size.
 #[tokio::test(flavor = "multi_thread")]
 async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
     let mut attack = Attack::begin().await;
@@ -105,7 +105,7 @@ async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
             "<pubsub xmlns='{PUBSUB}'><publish node='n'>{item}</publish><publish-options>{options}</publish-options></pubsub>"
         )
     };
-    // These requests wait for each other, because they change the same node.
+    // These requests are serialized because they modify the same PubSub node.
     let publishing = attack.sessions.iter_mut().map(async |session| {
         for id in 0..30 {
             session

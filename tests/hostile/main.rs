@@ -1,9 +1,9 @@
-//! Hostile clients: a checklist of attacks, item by item, over plain TCP, STARTTLS and direct TLS.
+//! Runs a numbered checklist of client attacks over plain TCP, STARTTLS and direct TLS.
 //!
-//! Each row of a table is one action of a client in one phase of its stream, with the expected reaction. Meanwhile two
-//! users chat, and must not lose a message. `fixture` describes what else is checked.
+//! Each table row sends hostile input in one stream phase and states the expected response. Meanwhile, two other users
+//! chat and must not lose any messages. See `fixture` for the remaining checks.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 mod bind_and_acks;
 mod cycles;

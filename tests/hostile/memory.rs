@@ -1,4 +1,4 @@
-//! Clients that ask for much and do not take the answers cannot fill the server's memory.
+//! Clients that request large responses but never consume them must not exhaust server memory.
 
 use std::{fs, future::pending, time::Duration};
 
@@ -11,32 +11,32 @@ use crate::{
     peak_memory::{PASSWORD, log_in},
 };
 
-/// Number of connections that ask at the same time.
+/// Number of concurrent connections per attack.
 const CONNECTIONS: usize = 4;
 /// Number of requests on each connection.
 const REQUESTS: usize = 3_000;
 /// Size of the photo in each vCard. The default quota is slightly larger.
 const PHOTO_BYTES: usize = 190_000;
-/// Allowed growth of the server's memory.
+/// Allowed server memory growth.
 const GROWTH_KIB: u64 = 200 * 1024;
-/// Processor time of an idle server between two looks, in hundredths of a second.
+/// Maximum CPU time between two samples for the server to count as idle, in 10 ms ticks.
 const IDLE_TICKS: u64 = 2;
-/// Number of looks in a row that must find the server idle.
+/// Number of consecutive idle samples required.
 const IDLE_LOOKS: u32 = 3;
 /// Timeout for the server to become idle.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// An account that does no harm.
+/// A well-behaved account, used to check that the server stays responsive.
 const WITNESS: &str = "romeo";
 
 const CARD: &str = "<vCard xmlns='vcard-temp'/>";
 const ROSTER: &str = "<query xmlns='jabber:iq:roster'/>";
 
-/// One account of the attacker.
+/// One attack variant, run from its own account.
 struct Attack {
     account: &'static str,
-    /// Content of its requests.
+    /// Payload of each request.
     asks_for: &'static str,
-    /// With stream management it reads everything and acknowledges nothing. Without, it reads nothing.
+    /// If set, the client reads everything but never acks. Otherwise it never reads.
     has_stream_management: bool,
 }
 
@@ -71,12 +71,12 @@ async fn answers_that_nobody_takes_do_not_fill_the_memory() {
             clients.push(log_in(&server, attack.account, &format!("r{number}")).await);
         }
         let answer = clients[0].ask("get", None, attack.asks_for).await;
-        assert!(answer.to_xml().len() >= PHOTO_BYTES, "the answers are large");
+        assert!(answer.to_xml().len() >= PHOTO_BYTES, "responses must be large");
         let floods = join_all(clients.into_iter().map(|client| flood(client, attack)));
         let watching = tokio::time::timeout(TIMEOUT, watch(&server, &mut witness, kib, attack));
         tokio::select! {
-            _ = floods => unreachable!("no connection is given up"),
-            is_idle = watching => is_idle.expect("the server is idle in time"),
+            _ = floods => unreachable!("floods never complete"),
+            is_idle = watching => is_idle.expect("timed out waiting for the server to become idle"),
         }
     }
     drop(witness);
@@ -84,7 +84,7 @@ async fn answers_that_nobody_takes_do_not_fill_the_memory() {
     assert!(status.success(), "{status}");
 }
 
-/// An XEP-0227 document with the accounts. Those of the attacker have as much data as the quotas allow.
+/// Builds an XEP-0227 import in which the attacker's accounts are filled to their quotas.
 fn accounts() -> String {
     let photo = "A".repeat(PHOTO_BYTES);
     let card = format!("<vCard xmlns='vcard-temp'><PHOTO><BINVAL>{photo}</BINVAL></PHOTO></vCard>");
@@ -107,7 +107,7 @@ fn accounts() -> String {
     )
 }
 
-/// Sends all requests at once, and keeps the connection. Does not end.
+/// Pipelines all requests and holds the connection open. Never returns.
 async fn flood(mut client: Client, attack: &Attack) {
     if attack.has_stream_management {
         client.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
@@ -118,7 +118,7 @@ async fn flood(mut client: Client, attack: &Attack) {
     pending::<()>().await;
 }
 
-/// Looks at the server's memory until the server has nothing more to do. Meanwhile it must answer others.
+/// Samples memory until the server is idle, checking that it still responds to `witness`.
 async fn watch(server: &Server, witness: &mut Client, kib_before: u64, attack: &Attack) {
     let mut look = tokio::time::interval(Duration::from_secs(1));
     let (mut ticks, mut idle_looks) = (0, 0);
@@ -128,7 +128,7 @@ async fn watch(server: &Server, witness: &mut Client, kib_before: u64, attack: &
         let grown = resident_kib(server).saturating_sub(kib_before);
         assert!(
             grown < GROWTH_KIB,
-            "{kib_before} KiB of memory have grown by {grown} because of {}",
+            "memory grew by {grown} KiB from {kib_before} KiB during the attack by {}",
             attack.account
         );
         let now = processor_ticks(server);
@@ -137,10 +137,10 @@ async fn watch(server: &Server, witness: &mut Client, kib_before: u64, attack: &
     }
 }
 
-/// Processor time of the process, in hundredths of a second.
+/// Returns the server's CPU time in 10 ms ticks.
 fn processor_ticks(server: &Server) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", server.id())).unwrap();
-    // The name of the program may contain spaces. User and system time are fields 14 and 15, the name is field 2.
+    // Skip past `comm` (field 2), which may contain spaces. `utime` and `stime` are fields 14 and 15.
     let (_, fields) = stat.rsplit_once(") ").unwrap();
     let times = fields.split(' ').skip(11).take(2);
     times.map(|time| time.parse::<u64>().unwrap()).sum()

@@ -1,5 +1,6 @@
-//! One account that does many things at once that take memory: invented features, unfinished uploads, chat rooms as full as
-//! they may be, messages and invitations to servers that do not answer, and sessions and downloads that read nothing.
+//! Combines many memory exhaustion attacks from a single account: fake entity capabilities, stalled uploads, rooms
+//! filled to their limits, messages and invitations to unresponsive servers, and sessions and downloads that never
+//! read.
 
 use std::net::TcpListener;
 
@@ -17,22 +18,21 @@ use crate::{
     peak_memory::{PASSWORD, PeakMemory, log_in},
 };
 
-/// Memory that the server may use, without its program, which takes 35 to 44 MiB in a release build. Together about
-/// 200 MB.
+/// Memory budget, excluding the binary (35 to 44 MiB in a release build). Together they come to about 200 MB.
 const MEMORY_KIB: u64 = 152 * 1024;
 
-/// Number of hashes of features. Together they are larger than what the server keeps in memory.
+/// Number of distinct capability hashes, enough to overflow the server's cache.
 const HASHES: usize = 1_000;
-/// Number of chat rooms. By default nobody may create more.
+/// Number of rooms, equal to the default per-user limit.
 const ROOMS: usize = 100;
-/// Number of messages in each room. Together they are four times as long as what the server keeps in memory.
+/// Messages per room, adding up to four times what the server keeps in memory.
 const MESSAGES: usize = 11;
 const MESSAGE_BYTES: usize = 60_000;
-/// Number of sessions that do not read. By default an account has ten.
+/// Number of sessions that stop reading. The default limit is ten per account.
 const SESSIONS: usize = 9;
-/// Number of downloads. By default an address has 1,000 connections.
+/// Number of downloads. The default limit is 1,000 connections per IP address.
 const DOWNLOADS: usize = 950;
-/// Number of domains whose server does not answer.
+/// Number of unresponsive remote domains.
 const DOMAINS: usize = 30;
 const MUC: &str = "http://jabber.org/protocol/muc";
 
@@ -45,7 +45,7 @@ async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
     let routes = Vec::from_iter((0..=DOMAINS).map(route)).join(",");
     let home = [
         ("S2S__ROUTES", routes.as_str()),
-        // With the usual rates this would take hours.
+        // This would take hours at the default rate limits.
         ("C2S__BYTES_PER_SECOND", "1000000000"),
         ("C2S__BURST_BYTES", "1000000000"),
         ("MUC__USER_BYTES_PER_SECOND", "100000000"),
@@ -73,7 +73,7 @@ async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
     let downloads = unread_downloads(&server, &mut owner, DOWNLOADS).await;
     let _uploads = unfinished_uploads(&server, &mut owner).await;
     write_to_silent_servers(&mut owner, &mut witness).await;
-    // From here on they do not read.
+    // From here on, the sessions stop reading.
     join_all(sessions.iter_mut().map(ask_for_much)).await;
     for _ in 0..20 {
         for session in &sessions {
@@ -90,7 +90,7 @@ async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
     assert!(status.success(), "{status}");
 }
 
-/// An XEP-0227 document with the accounts. That of the attacker has a long contact list and a picture.
+/// Builds an XEP-0227 import in which the attacker has a large roster and avatar.
 fn accounts() -> String {
     let long = "x".repeat(999);
     let groups: String = (0..4).map(|number| format!("<group>{number}{long}</group>")).collect();
@@ -110,7 +110,7 @@ fn card(photo_bytes: usize) -> String {
     format!("<vCard xmlns='vcard-temp'><PHOTO><BINVAL>{photo}</BINVAL></PHOTO></vCard>")
 }
 
-/// Announces other features again and again, and tells the server what each hash means.
+/// Advertises a series of unique capability hashes and replies to the server's disco query for each.
 async fn invent_features(client: &mut Client) {
     for number in 0..HASHES {
         let features = (0..100).map(|node| format!("{number:020}{node:020}+notify"));
@@ -142,7 +142,7 @@ fn room(number: usize) -> String {
     format!("room{number}@conference.{DOMAIN}")
 }
 
-/// Creates the rooms, and gives each a picture, a long list of banned people, and long messages.
+/// Creates the rooms and gives each an avatar, a long ban list and large messages.
 async fn fill_rooms(owner: &mut Client) {
     for number in 0..ROOMS {
         let room = room(number);
@@ -154,7 +154,7 @@ async fn fill_rooms(owner: &mut Client) {
             let answer = owner.ask("set", Some(&room), &content).await;
             assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
         }
-        // Short entries need the most memory for their size.
+        // Short entries have the highest memory overhead per byte.
         for first in (0..9_000).step_by(1000) {
             let answer = owner.ask("set", Some(&room), &bans(first..first + 1000)).await;
             if answer.get("type") != Some("result") {
@@ -187,7 +187,7 @@ fn bans(people: std::ops::Range<usize>) -> String {
     format!("<query xmlns='{MUC}#admin'>{items}</query>")
 }
 
-/// All sessions enter all rooms, each with as long a status as it may have.
+/// Joins every session to every room, with the longest status text allowed.
 async fn enter_rooms(sessions: &mut [Client], owner: &mut Client) {
     for number in 0..ROOMS {
         let (room, status) = (room(number), "S".repeat(if number < 35 { 15_000 } else { 500 }));
@@ -210,7 +210,8 @@ fn long_message(to: &str, kind: &str) -> String {
     format!("<message to='{to}' type='{kind}'><body>{text}</body></message>")
 }
 
-/// The attacker sends more than all links can take, also by way of its rooms. Another user can still send a long message.
+/// Overfills the s2s queues, both directly and through room invitations, then checks that another user can still send a
+/// large message.
 async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
     let is_refused = async |client: &mut Client, number| {
         client
@@ -222,7 +223,7 @@ async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
     for number in (0..DOMAINS).cycle().take(10 * DOMAINS) {
         refused += usize::from(is_refused(attacker, number).await);
     }
-    assert!(refused > 8 * DOMAINS, "{refused} messages were refused");
+    assert!(refused > 8 * DOMAINS, "only {refused} messages were rejected");
     let reason = "R".repeat(200_000);
     for (room, number) in (0..ROOMS)
         .map(room)
@@ -241,7 +242,7 @@ async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
     assert!(!is_refused(witness, DOMAINS).await);
 }
 
-/// Sends many requests with long answers.
+/// Sends many requests that have large responses.
 async fn ask_for_much(session: &mut Client) {
     session.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
     for content in ["<vCard xmlns='vcard-temp'/>", "<query xmlns='jabber:iq:roster'/>"] {

@@ -1,4 +1,4 @@
-//! Stanzas for other servers count for the limits of the user who has chosen their recipients.
+//! Outgoing s2s stanzas count against the limits of the user who chose their recipients.
 
 use std::net::TcpListener;
 
@@ -10,7 +10,7 @@ use crate::{
     peak_memory::{PASSWORD, log_in},
 };
 
-/// The ways. Each has a domain of its own.
+/// Ways in which a user can trigger an outgoing connection. Each targets its own domain.
 const WAYS: [&str; 9] = [
     "message",
     "copy",
@@ -62,7 +62,7 @@ fn domain(way: &str, group: &str) -> String {
     format!("{way}.{group}.test")
 }
 
-/// Causes a stanza for each domain of the user. The client logs out.
+/// Triggers a stanza to each of the domains assigned to `user`, and logs the client out.
 async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
     let to = |way| format!("a@{}", domain(way, user));
     let room = format!("{user}@conference.{DOMAIN}");
@@ -73,7 +73,7 @@ async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
              <address type='to' jid='{}'/></addresses></message>",
             to("copy")
         ),
-        // The end of the session causes another one.
+        // Ending the session sends a second presence to this JID.
         format!("<presence to='{}'/>", to("presence")),
         format!("<presence to='{}' type='subscribe'/>", to("subscription")),
         format!("<presence to='{room}/a'><x xmlns='{MUC}'/></presence>"),
@@ -133,7 +133,7 @@ async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
             "<message to='{user}@{DOMAIN}' type='chat'><body>Wake up</body></message>"
         ))
         .await;
-    // The notice for the node's owners must not count for Juliet.
+    // The notification to the PubSub node's owners must not be charged to Juliet.
     let subscribe = format!("<pubsub xmlns='{PUBSUB}'><subscribe node='{user}' jid='juliet@{DOMAIN}'/></pubsub>");
     let answer = juliet.ask("set", Some(&service), &subscribe).await;
     assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());

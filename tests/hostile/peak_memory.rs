@@ -1,4 +1,4 @@
-//! The highest memory of a server, and logins for the tests that measure it.
+//! Peak memory tracking, and a login helper for the memory tests.
 
 use std::{
     fs,
@@ -13,19 +13,19 @@ use protocol::Jid;
 use testkit::client::{Client, Connect};
 use tests::support::process::{DOMAIN, Server};
 
-/// Password of all accounts.
+/// Password shared by all test accounts.
 pub(crate) const PASSWORD: &str = "Schlafes Bruder";
-/// Interval at which the memory is measured.
+/// Sampling interval.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// The highest memory that a server has used, without its program.
+/// A server's peak anonymous RSS, which excludes the binary.
 pub(crate) struct PeakMemory(Arc<AtomicU64>);
 
 impl PeakMemory {
-    /// Measures the server's memory from now on.
+    /// Starts sampling in the background.
     pub(crate) fn watch(server: &Server) -> Self {
         let process = server.id();
-        let peak = Arc::new(AtomicU64::new(memory_kib(process).expect("the server runs")));
+        let peak = Arc::new(AtomicU64::new(memory_kib(process).expect("server should be running")));
         let highest = Arc::clone(&peak);
         tokio::spawn(async move {
             let mut look = tokio::time::interval(INTERVAL);
@@ -42,7 +42,7 @@ impl PeakMemory {
     }
 }
 
-/// Memory of a process without its program; `None` if it has ended.
+/// Returns a process's anonymous RSS, or `None` if it has exited.
 fn memory_kib(process: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
@@ -52,6 +52,6 @@ fn memory_kib(process: u32) -> Option<u64> {
 pub(crate) async fn log_in(server: &Server, name: &str, resource: &str) -> Client {
     let account: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
     let login = Connect::DirectTls(server.addresses().c2s_tls).log_in(&account, PASSWORD);
-    let unbound = login.await.expect("the password is right");
-    unbound.bind(resource).await.expect("the resource is free")
+    let unbound = login.await.expect("login should succeed");
+    unbound.bind(resource).await.expect("bind should succeed")
 }

@@ -1,4 +1,4 @@
-//! One account that sends to chat rooms faster than they can work. Its stanzas must wait in its own connections.
+//! An account that sends faster than rooms can process must get backpressure on its own connections.
 
 use futures_util::future::join_all;
 use protocol::ns;
@@ -6,8 +6,8 @@ use tests::support::process::DOMAIN;
 
 use crate::large_data::Attack;
 
-/// All sessions but the first send stanzas at the same time, and read what comes back. `stanzas` gets a number that is
-/// different for each call.
+/// Sends stanzas concurrently from every session except `owner`, draining the responses. Each call to `stanzas` gets a
+/// unique index.
 async fn flood(attack: &mut Attack, count: usize, stanzas: impl Fn(usize) -> String) {
     const BATCH: usize = 100;
     let stanzas = &stanzas;

@@ -1,4 +1,4 @@
-//! Items 73 to 99: invalid logins.
+//! Items 73 to 99: invalid SASL authentication attempts.
 
 mod exchanges;
 
@@ -137,7 +137,8 @@ fn first_messages() -> Vec<Row> {
         &encode(format!("n,,n=a,r={}", "x".repeat(10 << 10)).as_bytes()),
     );
     rows.push(row(86, Open, long, StreamError(&["policy-violation"])));
-    // Item 89: the client claims that the server offers no -PLUS mechanism, but it does: a sign of a man in the middle.
+    // Item 89: the `y` flag claims that the server offered no -PLUS mechanism. Since it did, this indicates a downgrade
+    // attack.
     rows.push(first(89, "y,,n=a,r=b").only(Transport::ENCRYPTED));
     rows
 }

@@ -7,7 +7,7 @@ use testkit::wire::WireEvent;
 
 use crate::fixture::{Expect::*, Fixture, Phase::*, Row, Transport, on_every_transport, row};
 
-on_every_transport!(addresses, requests, kinds, rosters, decoration, payloads);
+on_every_transport!(jids, requests, stanza_kinds, rosters, forged_metadata, payloads);
 
 fn bound(item: u32, send: impl AsRef<[u8]>, expect: crate::fixture::Expect) -> Row {
     row(item, Bound, send, expect)
@@ -17,7 +17,7 @@ fn hi(attributes: &str) -> String {
     format!("<message type='chat' {attributes}><body>hi</body></message>")
 }
 
-fn addresses() -> Vec<Row> {
+fn jids() -> Vec<Row> {
     let delivered = || Delivers("<body>hi</body>".to_owned());
     let mut rows = Vec::new();
     for from in [
@@ -131,7 +131,7 @@ fn requests() -> Vec<Row> {
     rows
 }
 
-fn kinds() -> Vec<Row> {
+fn stanza_kinds() -> Vec<Row> {
     let much = "x".repeat(300 << 10);
     let presence = |inside: &str| format!("<presence>{inside}</presence>");
     let mut rows = vec![
@@ -250,7 +250,8 @@ fn rosters() -> Vec<Row> {
     rows
 }
 
-fn decoration() -> Vec<Row> {
+/// Elements that a client must not be able to forge, and that are stripped before delivery.
+fn forged_metadata() -> Vec<Row> {
     let mut rows = Vec::new();
     for (item, inside) in [
         (
@@ -295,8 +296,8 @@ fn decoration() -> Vec<Row> {
     rows
 }
 
-/// Payloads that are delivered as they are, because they claim nothing: item 142, messages in each other, and item 178,
-/// notices of changed items.
+/// Payloads that make no claims on the server's behalf and are delivered unchanged: nested forwarded messages
+/// (item 142) and PubSub event notifications (item 178).
 fn payloads() -> Vec<Row> {
     let forwarded = |depth: usize| {
         let start = "<forwarded xmlns='urn:xmpp:forward:0'><message xmlns='jabber:client' from='a@b'>".repeat(depth);
@@ -323,7 +324,7 @@ fn payloads() -> Vec<Row> {
     ]
 }
 
-/// Item 117: an IQ without an id gets an error without an id, and reaches nobody.
+/// Item 117: an IQ without an `id` is not routed, and gets an error that has no `id` either.
 #[tokio::test]
 async fn iqs_without_id_are_refused() {
     for transport in Transport::ALL {

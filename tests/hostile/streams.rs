@@ -1,4 +1,4 @@
-//! Items 49 to 72: stream headers, restarts, ends, and elements in the wrong phase.
+//! Items 49 to 72: stream headers, restarts, closing, and elements sent in the wrong phase.
 
 use std::collections::HashSet;
 
@@ -71,7 +71,7 @@ fn headers() -> Vec<Row> {
 
 fn restarts() -> Vec<Row> {
     let mallory = |from: &str| header_with(HOST, &format!("from='{from}'"));
-    // After SASL success a stream header is due. Anything else is refused, as in item 54.
+    // SASL success must be followed by a stream header. Anything else is rejected, as in item 54.
     let no_stream = StreamError(&["not-authorized", "policy-violation", "bad-format", "invalid-namespace"]);
     let bind = "<iq type='set' id='b'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>";
     vec![
@@ -140,7 +140,7 @@ fn ends() -> Vec<Row> {
     rows
 }
 
-/// Item 55: stream ids are random and long.
+/// Item 55: stream IDs are long and random.
 #[tokio::test]
 async fn stream_ids_are_long_and_unique() {
     let fixture = Fixture::start(Transport::Plain).await;
@@ -149,10 +149,10 @@ async fn stream_ids_are_long_and_unique() {
         let mut wire = fixture.connect().await;
         wire.send(header(HOST)).await;
         let WireEvent::Open(Some(id)) = wire.next().await else {
-            panic!("item 55: a header without an id");
+            panic!("item 55: stream header has no ID");
         };
         assert!(id.len() >= 22, "item 55: {id} has fewer than 128 bits");
-        assert!(ids.insert(id), "item 55: an id came twice");
+        assert!(ids.insert(id), "item 55: duplicate stream ID");
     }
     fixture.expect_clean().await;
 }
@@ -174,7 +174,7 @@ async fn a_closed_stream_is_not_resumed() {
     }
 }
 
-/// Item 64: a lost session can be resumed if the client enabled that. Otherwise it ends at once.
+/// Item 64: losing the connection ends the session immediately, unless the client enabled resumption.
 #[tokio::test]
 async fn a_lost_connection_is_noticed() {
     for transport in Transport::ALL {
@@ -208,11 +208,8 @@ async fn a_lost_connection_is_noticed() {
 async fn enable_resumption(wire: &mut Wire) -> String {
     wire.send(format!("<enable xmlns='{}' resume='true'/>", ns::STREAM_MANAGEMENT))
         .await;
-    let enable_resumption = wire.element().await;
-    enable_resumption
-        .get("id")
-        .expect("the stream can be resumed")
-        .to_owned()
+    let enabled = wire.element().await;
+    enabled.get("id").expect("stream should be resumable").to_owned()
 }
 
 /// Item 65: unencrypted data after `<starttls/>` is never processed and ends the stream.
@@ -235,7 +232,7 @@ async fn data_after_starttls_is_not_processed() {
     fixture.expect_clean().await;
 }
 
-/// Item 67: if TLS is required, a password on an unencrypted connection is refused without checking it.
+/// Item 67: when TLS is required, a password sent in plaintext is rejected without being checked.
 #[tokio::test]
 async fn a_login_without_required_tls_is_refused() {
     let mut fixture = Fixture::start_with(Transport::Plain, |setup: &mut Setup| setup.c2s.is_tls_required = true).await;
@@ -261,7 +258,7 @@ async fn a_login_without_required_tls_is_refused() {
     fixture.expect_clean().await;
 }
 
-/// Item 70: the server name of the TLS handshake selects the certificate; `to` in the stream header selects the host.
+/// Item 70: SNI selects the certificate, while the stream header's `to` selects the virtual host.
 #[tokio::test]
 async fn the_stream_header_selects_the_host() {
     let server = Server::with(Setup {

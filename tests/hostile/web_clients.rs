@@ -1,4 +1,4 @@
-//! Clients over BOSH and WebSocket take little memory, however they send and whatever they do not read.
+//! BOSH and WebSocket clients must use little server memory, regardless of how they send or whether they read.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -15,12 +15,12 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
 
-/// Allowed growth of the server's memory in each test.
+/// Allowed server memory growth per test.
 const GROWTH_KIB: u64 = 30 * 1024;
-/// Time after which a client concludes that the server does not read any more.
+/// How long a write must block before we conclude that the server has stopped reading.
 const BLOCKED_TIME: Duration = Duration::from_secs(2);
 
-/// Runs an attack on the port for web clients.
+/// Runs `attack` against the HTTP listener and asserts that memory growth stays below `GROWTH_KIB`.
 async fn expect_little_memory(attack: impl AsyncFnOnce(SocketAddr)) {
     let home = Home::new().unwrap();
     let home = home.with("HEARTH_PROPERTIES__C2S__BYTES_PER_SECOND", "0");
@@ -60,11 +60,11 @@ async fn bodies_that_arrive_byte_by_byte_take_little_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_grow_when_they_are_parsed_are_refused() {
     expect_little_memory(async |address| {
-        // Each payload gets its own copy of the namespace, with six bytes for each apostrophe.
+        // Each payload gets its own copy of the namespace, in which every apostrophe is escaped to six bytes.
         let namespace = format!("xmlns:p=\"{}\"", "'".repeat(1024));
         for (phase, payloads) in [(Phase::Open, 2), (Phase::Authenticated, 2), (Phase::Bound, 700)] {
             let mut session = BoshSession::begin(address, phase).await;
-            // A request is missing before this one, so it would have to wait in memory.
+            // Skip a request ID so that the server would have to buffer this request.
             session.rid += 1;
             let response = session.send(&namespace, &"<p:a/>".repeat(payloads)).await;
             assert!(response.contains("policy-violation"), "{phase:?}: {response}");
@@ -97,7 +97,7 @@ async fn responses_that_are_not_read_take_little_memory() {
         let mut unread = Vec::new();
         for _ in 0..400 {
             let body = session.next("", "<iq type='get' id='g'><vCard xmlns='vcard-temp'/></iq>");
-            // Otherwise the client's own buffer would take the response.
+            // Keep the receive buffer from absorbing the response.
             let socket = TcpSocket::new_v4().unwrap();
             socket.set_recv_buffer_size(4096).unwrap();
             let mut connection = socket.connect(address).await.unwrap();
@@ -119,10 +119,10 @@ async fn a_websocket_that_does_not_read_the_answers_to_its_pings_is_not_read() {
         for message in [open.clone(), authenticate(), open, bind()] {
             socket.send(Message::text(message)).await.unwrap();
         }
-        // A ping of 125 bytes. The mask is zero, which changes nothing.
+        // A 125-byte ping frame with an all-zero masking key.
         let pings = [&[0x89, 0xfd, 0, 0, 0, 0][..], &[b'x'; 125]].concat().repeat(50);
         for _ in 0..10_000 {
-            // Pings count for the size of the next message.
+            // Interleave messages, because pings count toward the size of the next message.
             let sending = async {
                 socket.get_mut().write_all(&pings).await.unwrap();
                 socket.send(Message::text("<iq type='result' id='a'/>")).await.unwrap();
@@ -136,7 +136,7 @@ async fn a_websocket_that_does_not_read_the_answers_to_its_pings_is_not_read() {
     .await;
 }
 
-/// Progress of a login.
+/// How far the login has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 enum Phase {
     Open,
@@ -144,10 +144,10 @@ enum Phase {
     Bound,
 }
 
-/// A BOSH session whose requests a test writes itself.
+/// A BOSH session driven by handwritten requests.
 struct BoshSession {
     address: SocketAddr,
-    /// The attribute with the session's id; empty before the first response.
+    /// The complete `sid='…'` attribute, or empty before the first response.
     sid: String,
     rid: u64,
 }
@@ -169,7 +169,7 @@ impl BoshSession {
         session
     }
 
-    /// Body of the next request.
+    /// Builds the next request body, incrementing `rid`.
     fn next(&mut self, attributes: &str, payloads: &str) -> String {
         self.rid += 1;
         let (Self { sid, rid, .. }, bosh) = (self, ns::BOSH);
@@ -192,7 +192,7 @@ fn bind() -> String {
     format!("<iq type='set' id='b'><bind xmlns='{}'/></iq>", ns::BIND)
 }
 
-/// Reads a response up to its status code, and returns that.
+/// Reads just enough of a response to return its status code.
 async fn read_status(connection: &mut TcpStream) -> String {
     let mut beginning = [0; "HTTP/1.1 200".len()];
     connection.read_exact(&mut beginning).await.unwrap();

@@ -1,6 +1,6 @@
 //! Items 1 to 48: malformed, restricted and oversized XML.
 //!
-//! The tokenizer has its own tests for every byte of this. Here, whole connections must end or stay open.
+//! The tokenizer's own tests cover the byte-level details. These check the effect on the connection as a whole.
 
 use protocol::ns;
 use testkit::wire::header;
@@ -14,7 +14,7 @@ on_every_transport!(
     sizes,
     namespaces,
     structure,
-    normalisation,
+    normalization,
     other_protocols
 );
 
@@ -23,12 +23,13 @@ const MALFORMED: &[&str] = &["not-well-formed"];
 const POLICY: &[&str] = &["policy-violation"];
 const PREFIX: &[&str] = &["bad-namespace-prefix", "not-well-formed"];
 
-/// The same row before authentication and on a bound stream.
+/// Returns rows that expect the same stream error before authentication and on a bound stream.
 fn both(item: u32, send: impl AsRef<[u8]>, allowed: &'static [&'static str]) -> [Row; 2] {
     [Open, Bound].map(|phase| row(item, phase, &send, StreamError(allowed)))
 }
 
-/// A stanza that exceeds a limit: it ends the stream before authentication, and is refused on a bound stream.
+/// Returns rows for an oversized stanza, which causes a stream error before authentication and a stanza error once
+/// bound.
 fn too_large(item: u32, inside: &str) -> [Row; 2] {
     let send = message(inside);
     [
@@ -37,12 +38,12 @@ fn too_large(item: u32, inside: &str) -> [Row; 2] {
     ]
 }
 
-/// A message to the victim with this content.
+/// Builds a message to the victim.
 fn message(inside: &str) -> String {
     format!("<message to='{{victim}}' type='chat'>{inside}</message>")
 }
 
-/// Asserts that such a message arrives with this content.
+/// Returns a row in which a message containing `inside` is delivered containing `arrives`.
 fn delivers(item: u32, inside: &str, arrives: &str) -> Row {
     row(item, Bound, message(inside), Delivers(arrives.to_owned()))
 }
@@ -279,7 +280,7 @@ fn structure() -> Vec<Row> {
     rows
 }
 
-fn normalisation() -> Vec<Row> {
+fn normalization() -> Vec<Row> {
     let long = "n".repeat(1024);
     vec![
         delivers(
@@ -309,7 +310,7 @@ fn other_protocols() -> Vec<Row> {
     let mut seed: u64 = 0x9e37_79b9_7f4a_7c15;
     for _ in 0..40 {
         let noise: Vec<u8> = std::iter::repeat_with(|| random(&mut seed)).take(200).collect();
-        // The first byte cannot be white space, so that every row is refused.
+        // Start with a non-whitespace byte so that every row is rejected.
         let noise = [&b"\xff"[..], &noise].concat();
         rows.push(row(
             44,

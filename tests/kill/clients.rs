@@ -1,4 +1,4 @@
-//! Senders that know which messages were acknowledged, and recipients that know which ones they received.
+//! Load-generating clients. Senders track which messages the server acked, and recipients track which ones arrived.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -18,13 +18,12 @@ use tokio::sync::Semaphore;
 
 use crate::{PASSWORD, Progress};
 
-/// Number of concurrent logins.
 const CONCURRENT_LOGINS: usize = 16;
 /// Maximum number of unacknowledged messages per sender.
 const WINDOW: usize = 16;
-/// Recipients that stop reading do so after at most this many elements.
+/// Maximum number of elements that a stalling recipient reads before it stops.
 const READ_MAX: usize = 20;
-/// Timeout after which the server has no more messages for a client.
+/// How long a recipient waits before concluding that no more messages are coming.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) fn sender(number: usize) -> String {
@@ -70,10 +69,10 @@ pub(crate) struct Stream {
 
 /// Logs in and enables stream management.
 pub(crate) async fn log_in(address: SocketAddr, name: &str) -> Stream {
-    let account = format!("{name}@{DOMAIN}").parse().expect("the name is valid");
+    let account = format!("{name}@{DOMAIN}").parse().expect("JID should be valid");
     let login = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
-    let bound = login.expect("the password is right").bind("load").await;
-    let mut client = bound.expect("the resource is free");
+    let bound = login.expect("login should succeed").bind("load").await;
+    let mut client = bound.expect("bind should succeed");
     client.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
     client.receive(|it| it.is("enabled", ns::STREAM_MANAGEMENT)).await;
     Stream {
@@ -84,7 +83,7 @@ pub(crate) async fn log_in(address: SocketAddr, name: &str) -> Stream {
 }
 
 impl Stream {
-    /// The next element; `None` after the end of the stream.
+    /// Returns the next element, or `None` once the stream has ended.
     async fn next(&mut self) -> Option<Element> {
         match self.wire.next().await {
             WireEvent::Element(element) => {
@@ -107,7 +106,7 @@ impl Stream {
 /// A client that sends numbered messages to the recipient with the same number.
 pub(crate) struct Sender {
     pub(crate) number: usize,
-    /// Number of messages sent, over all runs of the server.
+    /// Number of messages sent, across all server restarts.
     pub(crate) sent: u32,
     /// Messages that the server has acknowledged.
     pub(crate) acknowledged: BTreeSet<u32>,
@@ -122,7 +121,7 @@ impl Sender {
         }
     }
 
-    /// Sends messages as fast as the server acknowledges them, until it is killed.
+    /// Sends messages as fast as they are acked, until the server is killed.
     pub(crate) async fn send_until_killed(
         mut self,
         mut stream: Stream,
@@ -145,15 +144,15 @@ impl Sender {
             let h: u32 = element
                 .get("h")
                 .and_then(|h| h.parse().ok())
-                .expect("an acknowledgement has h");
-            let new = usize::try_from(h - last).expect("the server counts upwards");
+                .expect("ack should have an h attribute");
+            let new = usize::try_from(h - last).expect("ack count should not decrease");
             last = h;
             self.acknowledged.extend(unacknowledged.drain(..new));
             progress.add(new);
         }
     }
 
-    /// The next messages, and a request for an acknowledgement.
+    /// Builds the next `count` messages, followed by an ack request.
     fn batch(&mut self, count: usize, unacknowledged: &mut VecDeque<u32>) -> String {
         let to = recipient(self.number);
         let mut batch = String::new();
@@ -170,9 +169,9 @@ impl Sender {
 /// A client that receives numbered messages.
 pub(crate) struct Recipient {
     number: usize,
-    /// Messages received, over all runs of the server.
+    /// Messages received, across all server restarts.
     pub(crate) received_numbers: BTreeSet<u32>,
-    /// Number of duplicates.
+    /// Number of repeated deliveries.
     pub(crate) duplicates: usize,
 }
 
@@ -185,7 +184,7 @@ impl Recipient {
         }
     }
 
-    /// Logs in and waits for all expected messages that it has not received yet.
+    /// Logs in and waits until every message in `expected` has been received.
     pub(crate) async fn collect(mut self, address: SocketAddr, expected: &BTreeSet<u32>) -> Result<(Self, Stream)> {
         let mut stream = log_in(address, &recipient(self.number)).await;
         stream.wire.send("<presence/>").await;
@@ -210,8 +209,10 @@ impl Recipient {
         Ok((self, stream))
     }
 
-    /// Receives messages and acknowledges some of them, until the server is killed. Some recipients disconnect at once.
-    /// Some stop reading after a while but stay connected; their stream is returned unread.
+    /// Receives messages until the server is killed, acking only some of them.
+    ///
+    /// At random, a recipient may instead disconnect immediately, or stop reading but stay connected. The stream is
+    /// returned to keep it open.
     pub(crate) async fn receive_until_killed(
         mut self,
         mut stream: Stream,
@@ -227,7 +228,7 @@ impl Recipient {
             remaining -= 1;
             self.record(&element);
             if element.is("r", ns::STREAM_MANAGEMENT) {
-                // The count of an acknowledgement must not be lower than the previous one.
+                // The ack count must never decrease.
                 let unacknowledged = usize::try_from(stream.received - stream.acknowledged)?;
                 stream
                     .acknowledge(u32::try_from(random.below(unacknowledged + 1))?)

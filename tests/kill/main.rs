@@ -1,11 +1,11 @@
-//! `kill -9` under load: no message that the server acknowledged to its sender is lost.
+//! Checks that `kill -9` under load never loses a message that the server has acked.
 //!
-//! Pairs of clients with XEP-0198 chat over direct TLS with a real `hearth` process. It is killed at a random moment
-//! and started again on the same database and port. Then every recipient logs in, and must get each message that was
-//! acknowledged to its sender in any run of the server. Recipients acknowledge only some messages, some stop reading,
-//! and some are offline. So there are always messages in transit and in storage.
+//! Pairs of XEP-0198 clients chat through a real `hearth` process over direct TLS. The process is killed at a random
+//! moment and restarted with the same database and port, after which every recipient must receive every message ever
+//! acked to its sender. To keep messages both in flight and in storage, recipients ack only some messages, stop reading
+//! or go offline.
 //!
-//! `HEARTH_KILL_PAIRS` and `HEARTH_KILL_ROUNDS` set the size. `HEARTH_KILL_SEED` repeats the random choices of a run.
+//! `HEARTH_KILL_PAIRS` and `HEARTH_KILL_ROUNDS` scale the test. `HEARTH_KILL_SEED` replays a run's random choices.
 
 mod clients;
 mod outage;
@@ -28,9 +28,9 @@ use tests::support::{
 };
 use tokio::sync::Notify;
 
-/// Password of all accounts.
+/// Password shared by all test accounts.
 const PASSWORD: &str = "these violent delights";
-/// Timeout until enough messages are acknowledged and the server is killed.
+/// Time allowed for reaching the ack count that triggers the kill.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -43,7 +43,7 @@ async fn acknowledged_messages_survive_a_kill_on_postgresql() -> Result<()> {
     expect_no_loss(Kind::Postgres).await
 }
 
-/// Size of the test.
+/// Test parameters, which can be overridden from the environment.
 #[derive(Debug, Clone, Copy)]
 struct Scale {
     pairs: usize,
@@ -67,10 +67,10 @@ where
     T::Err: std::error::Error + Send + Sync + 'static,
 {
     let Ok(text) = std::env::var(name) else { return Ok(None) };
-    text.parse().map(Some).with_context(|| format!("{name} is {text:?}"))
+    text.parse().map(Some).with_context(|| format!("invalid {name}: {text:?}"))
 }
 
-/// Number of acknowledged messages. The server is killed when it reaches the goal.
+/// Counts acked messages and signals when it is time to kill the server.
 pub(crate) struct Progress {
     acknowledged: AtomicUsize,
     goal: usize,
@@ -93,10 +93,11 @@ impl Progress {
     }
 }
 
-/// All clients, and the number of messages that recipients received only after a kill.
+/// Client state that persists across server restarts.
 struct Clients {
     senders: Vec<Sender>,
     recipients: Vec<Recipient>,
+    /// Number of messages that arrived only after a restart.
     collected: usize,
 }
 
@@ -130,18 +131,18 @@ async fn expect_no_loss(kind: Kind) -> Result<()> {
     let received: usize = clients.recipients.iter().map(|it| it.received_numbers.len()).sum();
     let duplicates: usize = clients.recipients.iter().map(|it| it.duplicates).sum();
     println!(
-        "{kind}: {} kills in {:.0?}: {sent} sent, {acknowledged} acknowledged to senders, {received} obtained, \
-         0 acknowledged and missing; {} of them obtained only after a kill, {duplicates} obtained again",
+        "{kind}: {} kills in {:.0?}: {sent} sent, {acknowledged} acked, {received} received, 0 lost, {} received \
+         only after a restart, {duplicates} duplicates",
         scale.rounds,
         began.elapsed(),
         clients.collected,
     );
-    ensure!(received >= acknowledged && clients.collected > 0, "there was no load");
+    ensure!(received >= acknowledged && clients.collected > 0, "the test generated no load");
     server.stop()?;
     Ok(())
 }
 
-/// All accounts, in the format of `hearth account import`.
+/// Generates the input for `hearth account import`.
 fn accounts(pairs: usize) -> String {
     let names = (0..pairs).flat_map(|number| [clients::sender(number), clients::recipient(number)]);
     names
@@ -150,7 +151,7 @@ fn accounts(pairs: usize) -> String {
 }
 
 impl Clients {
-    /// One run of the server: recipients get their missing messages, then there is load until the server is killed.
+    /// Runs one round: recipients catch up on missed messages, then the server is put under load and killed.
     async fn run_until_killed(&mut self, server: Server, random: &mut Random) -> Result<Home> {
         let address = server.addresses().c2s_tls;
         let receiving = self.collect(&server).await?;
@@ -182,7 +183,7 @@ impl Clients {
         }
         ensure!(
             is_loaded,
-            "too little was acknowledged in {LOAD_TIMEOUT:?}; the server's log ends:\n{}",
+            "too few messages were acked within {LOAD_TIMEOUT:?}; server log tail:\n{}",
             home.log()
         );
         Ok(home)

@@ -25,15 +25,15 @@ async fn failed_resumption_does_not_acknowledge_a_message_whose_bounce_was_lost(
     let sender: Jid = format!("romeo@{DOMAIN}").parse()?;
     let recipient: Jid = format!("juliet@{DOMAIN}").parse()?;
     let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
-    let bound = login.expect("the password is right").bind("phone").await;
-    let mut romeo = SmClient::enable(bound.expect("the resource is free")).await;
+    let bound = login.expect("login should succeed").bind("phone").await;
+    let mut romeo = SmClient::enable(bound.expect("bind should succeed")).await;
 
     block_in_place(|| database.pause())?;
     romeo.say(&recipient, [1]).await;
     let bounce = romeo.stanza().await;
     ensure!(bounce.get("type") == Some("error"), "{}", bounce.to_xml());
     block_in_place(|| database.resume())?;
-    // Until the sender's archive row is committed, it holds back the count by itself.
+    // Wait for the sender's archive row to commit, since that alone would hold back the ack count.
     romeo.settle().await;
     romeo.wire.send("</stream:stream>").await;
     romeo.end().await;
@@ -42,7 +42,7 @@ async fn failed_resumption_does_not_acknowledge_a_message_whose_bounce_was_lost(
     let mut lost = romeo.cut();
     lost.received = 0;
     let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
-    let reply = lost.ask_on(&mut login.expect("the database is back").wire).await;
+    let reply = lost.ask_on(&mut login.expect("login should succeed after the outage").wire).await;
     ensure!(reply.name == "failed" && reply.get("h").is_none(), "{}", reply.to_xml());
     Ok(())
 }

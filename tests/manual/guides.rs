@@ -1,7 +1,7 @@
-//! Runs the commands of each guide, as its reader would: in their order, in one shell, with the default ports.
+//! Runs each guide's commands the way a reader would: in order, in a single shell and on the default ports.
 //!
-//! The shell has namespaces of its own for network, mounts and processes. So nothing is left when it ends. `machine.sh`
-//! prepares them, and has the functions for a guide's hidden commands.
+//! The shell gets its own network, mount and PID namespaces, so nothing outlives it. `machine.sh` sets these up and
+//! defines the helpers used by a guide's hidden commands.
 
 use std::{fmt::Write as _, fs, os::unix::fs::symlink, path::Path, time::Duration};
 
@@ -12,10 +12,10 @@ use tests::support::{
     tools,
 };
 
-/// Timeout for all commands of a guide, on a busy machine.
+/// Timeout for an entire guide, with headroom for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Kinds of blocks that are not run here. `cargo xtask package --test` runs the first one.
+/// Code block kinds that are not run here. `sh package` blocks are run by `cargo xtask package --test`.
 const NOT_RUN: [&str; 8] = [
     "sh package",
     "sh untested",
@@ -27,7 +27,7 @@ const NOT_RUN: [&str; 8] = [
     "yaml",
 ];
 
-/// Makes one test for each guide. Its name is that of the chapter.
+/// Generates one test per guide, named after its chapter.
 macro_rules! guides {
     ($($name:ident)*) => {
         const GUIDES: &[&str] = &[$(stringify!($name)),*];
@@ -56,7 +56,7 @@ fn every_chapter_with_commands_has_a_test() -> Result<()> {
     Ok(())
 }
 
-/// So the test of the original covers them.
+/// Translations are not run, so their commands must be covered by the original's test.
 #[test]
 fn translated_chapters_have_the_commands_of_their_originals() -> Result<()> {
     let commands = |chapter: &Path| -> Result<Vec<String>> {
@@ -71,11 +71,11 @@ fn translated_chapters_have_the_commands_of_their_originals() -> Result<()> {
     };
     for chapter in crate::documents_in(&repository(CHAPTERS).join("zh-CN"))? {
         let original = commands(&repository(CHAPTERS).join(chapter.file_name().unwrap_or_default()))?;
-        // A translation may lack what was added later.
+        // A translation may lag behind, so only check for a subset.
         for line in commands(&chapter)? {
             ensure!(
                 original.contains(&line),
-                "{}: the original does not have `{line}`",
+                "{}: `{line}` is not in the original",
                 chapter.display()
             );
         }
@@ -121,7 +121,7 @@ fn run(chapter: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The commands of a chapter, as a shell script.
+/// Converts a chapter's commands into a shell script.
 fn script(chapter: &Path) -> Result<String> {
     let mut script = String::new();
     for part in markdown::read(chapter)? {

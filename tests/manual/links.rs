@@ -1,4 +1,4 @@
-//! Links between documents. Addresses on the internet are not tried.
+//! Checks links between documents. External URLs are not fetched.
 
 use std::{
     collections::HashMap,
@@ -33,7 +33,7 @@ fn the_contents_list_every_chapter() -> Result<()> {
     let listed: Vec<PathBuf> = links.map(|link| contents.with_file_name(link.text)).collect();
     for chapter in crate::documents_in(&repository(CHAPTERS))? {
         let is_listed = chapter == contents || listed.contains(&chapter);
-        ensure!(is_listed, "SUMMARY.md lacks {}", chapter.display());
+        ensure!(is_listed, "SUMMARY.md does not list {}", chapter.display());
     }
     Ok(())
 }
@@ -44,20 +44,20 @@ fn follow(document: &Path, link: &str) -> Result<()> {
         "" => document.to_owned(),
         _ => document.with_file_name(path),
     };
-    let target = target.canonicalize().context("there is no such file")?;
+    let target = target.canonicalize().context("file not found")?;
     let manual = repository(CHAPTERS).canonicalize()?;
     ensure!(
         !document.canonicalize()?.starts_with(&manual) || target.starts_with(&manual),
-        "the packages have only the manual, so its links must stay in it"
+        "the manual is packaged on its own and must not link to other files"
     );
     ensure!(
         anchor.is_empty() || anchors(&target)?.iter().any(|known| known == anchor),
-        "there is no such heading"
+        "heading not found"
     );
     Ok(())
 }
 
-/// The anchors that mdBook and GitHub give to the headings of a document. Repeated ones get a number.
+/// Returns the heading anchors that mdBook and GitHub generate for a document. Duplicates get a numeric suffix.
 fn anchors(document: &Path) -> Result<Vec<String>> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     let anchor = |heading: markdown::Part| {

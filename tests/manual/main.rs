@@ -1,6 +1,6 @@
-//! The manual and the other documents: their commands work, their links lead somewhere, and the reference is up to date.
+//! Checks that the documentation's commands work, its links resolve and the generated reference is up to date.
 //!
-//! `/web/manual/README.md` tells authors how to mark a code block, and how to update the reference.
+//! See `/web/manual/README.md` for how to annotate code blocks and regenerate the reference.
 
 mod guides;
 mod links;
@@ -15,15 +15,15 @@ use std::{
 use anyhow::Result;
 use tests::support::markdown::repository;
 
-/// Directories without documents of ours.
+/// Directories that contain none of our documentation.
 const FOREIGN: [&str; 5] = [".git", "data", "node_modules", "target", "__pycache__"];
 
-/// All Markdown files of the repository.
+/// Returns all Markdown files in the repository.
 fn documents() -> Result<Vec<PathBuf>> {
     documents_in(&repository(""))
 }
 
-/// All Markdown files in and below a directory.
+/// Recursively collects the Markdown files under `directory`.
 fn documents_in(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {

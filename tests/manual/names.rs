@@ -1,18 +1,19 @@
-//! Commands, flags and settings that the documents name must exist, also where no test runs them. They are looked up in
-//! the reference, which `reference` compares with the program.
+//! Checks that every command, flag, property and configuration key mentioned in the documentation exists, even in
+//! examples that no test runs. Names are looked up in the reference pages, which `reference` keeps in sync with the
+//! binary.
 
 use std::collections::HashMap;
 
 use anyhow::{Result, ensure};
 use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 
-/// Ends of names that look like settings, but are files or domains.
+/// Suffixes of file and domain names that would otherwise be mistaken for properties.
 const NO_SETTINGS: [&str; 7] = [".example.org", ".gz", ".md", ".pem", ".rs", ".toml", ".yaml"];
 
-/// Beginnings of properties of Openfire that look like ours.
+/// Prefixes of Openfire properties that resemble ours.
 const OF_OPENFIRE: [&str; 2] = ["mail.smtp.", "sasl.mechs"];
 
-/// The headings of a page of the reference, each with the code below it.
+/// Maps each heading on a reference page to the code spans under it.
 type Entries = HashMap<String, Vec<String>>;
 
 #[test]
@@ -37,7 +38,7 @@ fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
             unknown.extend(found.into_iter().map(place));
         }
     }
-    ensure!(unknown.is_empty(), "these do not exist:\n{}", unknown.join("\n"));
+    ensure!(unknown.is_empty(), "unknown names:\n{}", unknown.join("\n"));
     Ok(())
 }
 
@@ -64,7 +65,7 @@ fn entries(page: &str) -> Result<Entries> {
     Ok(entries)
 }
 
-/// The `hearth` commands in shell code that have an unknown noun, verb or flag.
+/// Returns the `hearth` invocations in shell code that use an unknown subcommand or flag.
 fn unknown_commands(code: &str, commands: &Entries) -> Vec<String> {
     let code = code.replace("\\\n", " ");
     let lines = code.lines().filter_map(|line| line.split(" #").next());
@@ -82,7 +83,7 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
         name = format!("{name} {word}");
     }
     let needs_verb = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
-    // `hearth backup` takes a verb or a file.
+    // `hearth backup` takes either a subcommand or a file name.
     let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase()) && !word.contains('.');
     let options = || {
         commands[&name]
@@ -94,11 +95,14 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
     !(needs_verb && words.peek().is_some_and(is_verb)) && words.filter(|word| word.starts_with("--")).all(is_known)
 }
 
-/// Whether code looks like a setting in one of our sections, but is none.
+/// Returns whether `code` looks like a property or configuration key in a known section but does not exist.
 fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
     let name = code.split(" = ").next().unwrap_or(code);
-    let Some((section, _)) = name.split_once('.').filter(|_| !name.ends_with('.')) else {
-        return false;
+    if name.ends_with('.') {
+    return false;
+    }
+    let Some((section, _)) = name.split_once('.') else {
+    return false;
     };
     name.chars()
         .all(|sign| matches!(sign, 'a'..='z' | '0'..='9' | '.' | '_'))

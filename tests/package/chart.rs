@@ -1,6 +1,6 @@
-//! The Helm chart, by the commands of the chapter "Kubernetes", with a real API server and its controllers.
+//! Tests the Helm chart by running the commands in `kubernetes.md` against a real API server and controllers.
 //!
-//! No kubelet runs here. `pod` starts each pod that Kubernetes creates as a container.
+//! There is no kubelet. Instead, `pod` runs each pod that Kubernetes creates as a container.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -13,9 +13,9 @@ use crate::podman::{DOMAIN, Guide, Machine, PUBLIC};
 use crate::support::block_on;
 
 const CHART: &str = "docker/helm/hearth";
-/// The values without a default.
+/// Chart values that have no default.
 const REQUIRED: &str = "--set domain=example.org,existingSecret=hearth,image.repository=localhost/hearth";
-/// The variables that the guide leaves to its reader.
+/// Shell variables that the guide expects the reader to set.
 const VARIABLES: &str = "REGISTRY=localhost DATABASE_URL='postgres://hearth:secret@postgres/hearth?sslmode=disable'";
 
 #[test]
@@ -68,12 +68,13 @@ fn start_kubernetes(machine: &mut Machine) -> Result<()> {
     machine.wait_for(restrict).map(drop)
 }
 
-/// Wrong values are refused, and the API server accepts the objects of all optional ones.
+/// Checks that invalid values are rejected, and that the API server accepts the manifests with every optional value
+/// set.
 fn check_values(machine: &Machine) -> Result<()> {
     machine.sh(&format!("helm lint --strict {CHART} {REQUIRED}"))?;
     for wrong in ["domain=", "existingSecret=", "replica=2", "service.type=Balancer"] {
         let rendered = machine.sh(&format!("helm template {CHART} {REQUIRED} --set {wrong}"));
-        ensure!(rendered.is_err(), "{wrong} is accepted");
+        ensure!(rendered.is_err(), "{wrong} was accepted");
     }
     let examples = tests::support::markdown::blocks("kubernetes.md", "yaml")?;
     std::fs::write(machine.path("example.yaml"), examples.concat())?;
@@ -99,7 +100,7 @@ fn check_values(machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Starts all pods at once, and the database only when they wait for it.
+/// Starts all pods together, and starts the database only once they are waiting for it.
 fn start_pods(machine: &Machine) -> Result<Vec<Pod>> {
     let pods = (0..3).map(|number| Pod::start(machine, &format!("hearth-{number}")));
     let pods = pods.collect::<Result<Vec<_>>>()?;
@@ -114,7 +115,7 @@ fn start_pods(machine: &Machine) -> Result<Vec<Pod>> {
     Ok(pods)
 }
 
-/// Three servers have created one administrator, with the password that the guide prints.
+/// Checks that the three nodes created exactly one administrator, with the password that the guide prints.
 fn check_first_administrator(machine: &Machine, guide: &mut Guide) -> Result<()> {
     let administrators = list(machine, "hearth-1", "admin list")?;
     ensure!(administrators.len() == 1, "{administrators:?}");
@@ -125,13 +126,13 @@ fn check_first_administrator(machine: &Machine, guide: &mut Guide) -> Result<()>
     Ok(())
 }
 
-/// The Services and the disruption budget find the pods, and the server listens where the Services lead.
+/// Checks that the Services and the disruption budget select the pods, and that every target port is open.
 fn check_references(machine: &Machine, pod: &Pod) -> Result<()> {
     let services = machine.json("kubectl get services --selector app.kubernetes.io/name=hearth --output json")?;
-    for service in services["items"].as_array().context("a list")? {
-        let selector = service["spec"]["selector"].as_object().context("a selector")?;
+    for service in services["items"].as_array().context("missing items")? {
+        let selector = service["spec"]["selector"].as_object().context("missing selector")?;
         ensure!(selector.iter().all(|(label, value)| pod.label(label) == value));
-        for port in service["spec"]["ports"].as_array().context("ports")? {
+        for port in service["spec"]["ports"].as_array().context("missing ports")? {
             std::net::TcpStream::connect(pod.address(&port["targetPort"])?).with_context(|| port.to_string())?;
         }
     }
@@ -139,7 +140,7 @@ fn check_references(machine: &Machine, pod: &Pod) -> Result<()> {
     machine.wait_for(budget).map(drop)
 }
 
-/// A pod loses its files in a crash. Its successor must not leave a failed server in the list.
+/// Crashes a pod and discards its files. The replacement must not leave a failed node in the node list.
 fn crash(machine: &Machine, pods: &mut [Pod]) -> Result<()> {
     machine.sh("podman rm --force --time 0 --volumes hearth-1; kubectl delete pod hearth-1")?;
     pods[1] = Pod::start(machine, "hearth-1")?;
@@ -147,7 +148,8 @@ fn crash(machine: &Machine, pods: &mut [Pod]) -> Result<()> {
     wait_for_three_servers(machine, "hearth-1", "member")
 }
 
-/// Upgrades to a certificate from a Secret, and replaces one pod after another. A client moves on each time.
+/// Performs a rolling upgrade that switches to a certificate from a Secret. A client resumes on the next pod at each
+/// step.
 async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Result<()> {
     let (direct_tls, https) = (Value::from("xmpps-client"), Value::from("https"));
     add_accounts(machine, "hearth-0")?;
@@ -157,7 +159,7 @@ async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Resu
              -addext basicConstraints=CA:FALSE -keyout key.pem -out chain.pem"
     ))?;
     machine.sh(&guide.next("helm upgrade")?)?;
-    // The controller would wait for a kubelet to report each pod as ready.
+    // Delete the pods by hand, since the controller would wait for a kubelet to report each one ready.
     machine.wait_for("kubectl get controllerrevisions --output yaml | grep hearth-tls")?;
     machine.sh("kubectl delete pods --all")?;
 

@@ -1,4 +1,4 @@
-//! Commands and chat clients for a cluster of containers.
+//! CLI and XMPP client helpers for a containerized cluster.
 
 use std::net::SocketAddr;
 
@@ -12,55 +12,55 @@ use crate::podman::{DOMAIN, Machine, eventually};
 
 const PASSWORD: &str = "star-crossed";
 
-/// Runs a command of Hearth in a container, and returns the list that it prints.
+/// Runs a `hearth` command in a container and parses its output as a JSON array.
 pub(crate) fn list(machine: &Machine, container: &str, command: &str) -> Result<Vec<Value>> {
     let printed = machine.json(&format!("podman exec {container} hearth {command} --json"))?;
     Ok(serde_json::from_value(printed)?)
 }
 
-/// Waits until the list of servers has exactly three, and all are in this state.
+/// Waits until exactly three nodes are listed, all in `state`.
 pub(crate) fn wait_for_three_servers(machine: &Machine, container: &str, state: &str) -> Result<()> {
     eventually(|| {
         let nodes = list(machine, container, "cluster nodes")?;
         let is_complete = nodes.len() == 3 && nodes.iter().all(|node| node["state"] == state);
-        ensure!(is_complete, "expected three servers in the state {state}: {nodes:?}");
+        ensure!(is_complete, "expected three nodes in state {state}: {nodes:?}");
         Ok(())
     })
 }
 
-/// Adds the accounts romeo and juliet.
+/// Creates the `romeo` and `juliet` accounts.
 pub(crate) fn add_accounts(machine: &Machine, container: &str) -> Result<()> {
     let add = format!("podman exec --interactive {container} hearth account add --password-stdin");
     let script = format!("for name in romeo juliet; do echo {PASSWORD} | {add} $name@{DOMAIN}; done");
     machine.sh(&script).map(drop)
 }
 
-/// Logs in, and sends presence.
+/// Logs in and sends initial presence.
 pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -> Result<Client> {
     let unbound = log_in(address, &format!("{name}@{DOMAIN}").parse()?).await?;
     let bound = unbound.bind(resource).await;
-    let mut client = bound.map_err(|refusal| anyhow!("{name} cannot bind: {}", refusal.to_xml()))?;
+    let mut client = bound.map_err(|refusal| anyhow!("{name} failed to bind: {}", refusal.to_xml()))?;
     client.available().await;
     Ok(client)
 }
 
-/// Sends a message, and checks that it arrives.
+/// Sends a numbered message and checks that it arrives.
 pub(crate) async fn expect_delivery(from: &mut Client, to: &mut SmClient, number: u32) -> Result<()> {
     from.send(chat(&to.jid, number)).await;
     let answers = from.all().await;
     let error = answers.iter().find(|stanza| stanza.get("type") == Some("error"));
-    ensure!(error.is_none(), "message {number} is refused: {error:?}");
+    ensure!(error.is_none(), "message {number} bounced: {error:?}");
     let received = to.bodies(1).await;
-    ensure!(received == [number], "expected message {number}, not {received:?}");
+    ensure!(received == [number], "expected message {number}, got {received:?}");
     to.acknowledge().await;
     to.settle().await;
     Ok(())
 }
 
-/// Waits until the client's server ends its stream, and resumes the stream at this address.
+/// Waits for the client's node to drain, then resumes the stream at `address`.
 pub(crate) async fn move_to(mut client: SmClient, address: SocketAddr) -> Result<SmClient> {
     let error = client.end().await;
-    ensure!(error.is_none(), "the server has not drained, but sent {error:?}");
+    ensure!(error.is_none(), "expected a clean drain, got {error:?}");
     let lost = client.cut();
     let mut wire = log_in(address, &lost.jid.to_bare()).await?.wire;
     let reply = lost.ask_on(&mut wire).await;
@@ -72,5 +72,5 @@ async fn log_in(address: SocketAddr, account: &Jid) -> Result<Unbound> {
     let login = Connect::DirectTls(address).log_in(account, PASSWORD).await;
     login
         .map_err(|refusal| anyhow!(refusal.to_xml()))
-        .with_context(|| format!("{account} cannot log in"))
+        .with_context(|| format!("{account} failed to log in"))
 }

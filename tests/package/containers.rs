@@ -1,4 +1,4 @@
-//! The image and both compose files, by the commands of the chapter "Containers".
+//! Tests the container image and both Compose files by running the commands in `containers.md`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use crate::container_clients::{add_accounts, expect_delivery, go_online, list, m
 use crate::podman::{DOMAIN, Guide, IMAGE, Machine, PUBLIC, eventually};
 use crate::support::{artefact, block_on, debian_root};
 
-/// The containers of the cluster's servers.
+/// Container names for the cluster's nodes.
 const SERVERS: [&str; 3] = [
     "hearth-cluster-hearth1-1",
     "hearth-cluster-hearth2-1",
     "hearth-cluster-hearth3-1",
 ];
-/// curl as a browser of the operator, who accepts the console's certificate.
+/// A curl command that acts as the operator's browser, keeping cookies and accepting the console's certificate.
 const BROWSER: &str = "curl --silent --show-error --fail --insecure --location --cookie cookies --cookie-jar cookies";
 
 #[test]
@@ -40,7 +40,7 @@ fn the_guide_leads_from_the_image_to_a_cluster_that_survives_failures() -> Resul
     })
 }
 
-/// It needs the machine's network, for the tools that the build installs. Nothing listens.
+/// Uses the machine's real network, because the build downloads tools. Opens no ports.
 #[test]
 fn the_dockerfile_builds_the_released_image_from_the_sources() -> Result<()> {
     let (directory, debian) = (
@@ -66,7 +66,7 @@ fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
 
     let process = machine.sh("podman top hearth user,pid,comm")?;
     let process: Vec<_> = process.split_whitespace().skip(3).take(3).collect();
-    ensure!(process == ["hearth", "1", "hearth"], "user, ID and name: {process:?}");
+    ensure!(process == ["hearth", "1", "hearth"], "unexpected user, PID or command: {process:?}");
     let files = machine.sh("podman export hearth | tar --list")?;
     let programs: Vec<_> = files.lines().filter(|path| path.contains("bin/")).collect();
     ensure!(programs == ["usr/bin/", "usr/bin/hearth"], "{programs:?}");
@@ -77,7 +77,7 @@ fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
     machine.sh(&guide.next("docker volume rm")?).map(drop)
 }
 
-/// Starts Pebble, which takes the place of Let's Encrypt in all containers, and writes its root to `authority.pem`.
+/// Starts Pebble as a stand-in for Let's Encrypt in all containers, and writes its root certificate to `authority.pem`.
 fn start_authority(machine: &mut Machine) -> Result<()> {
     machine.sh(&format!(
         "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext subjectAltName=IP:{PUBLIC} \
@@ -94,7 +94,7 @@ fn start_authority(machine: &mut Machine) -> Result<()> {
     fs::write(machine.path("pebble.json"), settings.to_string())?;
     machine.spawn("pebble", "PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json")?;
     machine.wait_for(&format!("{BROWSER} https://{PUBLIC}:15000/roots/0 > authority.pem"))?;
-    // The compose files stay as they are, and name this image.
+    // Rebuild under the same tag so that the Compose files can be used unmodified.
     let recipe = format!(
         "FROM {IMAGE}\nCOPY pebble.pem /\n\
          ENV HEARTH_TLS__TRUST=/pebble.pem HEARTH_PROPERTIES__ACME__DIRECTORY_URL=https://{PUBLIC}:14000/dir"
@@ -127,7 +127,7 @@ fn run_one_server(machine: &Machine, guide: &mut Guide) -> Result<()> {
     let accounts = list(machine, SERVER, "account list")?;
     ensure!(
         accounts.len() == 1,
-        "the backup has only the administrator: {accounts:?}"
+        "expected only the administrator after the restore: {accounts:?}"
     );
     expect_public_ports(machine)?;
     machine.sh("docker compose down --volumes").map(drop)
@@ -138,7 +138,7 @@ fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     expect_refusal(machine, "compose.cluster.yaml", "HEARTH_SECRET_KEY")?;
     machine.sh(&guide.next("compose.cluster.yaml")?)?;
     let restarts = machine.sh("podman inspect --format '{{.RestartCount}}' $(podman ps --all --quiet) | sort -u")?;
-    ensure!(restarts.trim() == "0", "the servers wait for the database: {restarts}");
+    ensure!(restarts.trim() == "0", "nodes must wait for the database without restarting: {restarts}");
     wait_for_three_servers(machine, SERVERS[0], "alone")?;
     let administrators = list(machine, SERVERS[1], "admin list")?;
     ensure!(administrators.len() == 1, "{administrators:?}");
@@ -160,7 +160,7 @@ fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     expect_public_ports(machine)
 }
 
-/// Clients behind HAProxy go on when their server is killed, and when it is stopped.
+/// Checks that clients behind HAProxy recover when their node is killed, and when it is stopped gracefully.
 async fn chat_through_failures(machine: &Machine) -> Result<()> {
     let balancer: SocketAddr = format!("{PUBLIC}:5223").parse()?;
     add_accounts(machine, SERVERS[0])?;
@@ -184,15 +184,15 @@ async fn chat_through_failures(machine: &Machine) -> Result<()> {
     machine.sh(&format!("podman stop {stopped} > stop.log 2>&1 &"))?;
     let mut romeo = move_to(romeo, balancer).await?;
     let status = machine.sh(&format!("podman wait {stopped}"))?;
-    ensure!(status.trim() == "0", "{stopped} has ended with {status}");
+    ensure!(status.trim() == "0", "{stopped} exited with status {status}");
     expect_delivery(&mut juliet, &mut romeo, 4).await?;
     machine.sh("docker compose start")?;
     wait_for_three_servers(machine, stopped, "member")
 }
 
-/// Logs Juliet in through HAProxy, at another server than this one.
+/// Logs Juliet in through HAProxy, retrying until she lands on a node other than `server`.
 async fn go_online_elsewhere(machine: &Machine, balancer: SocketAddr, server: &str) -> Result<Client> {
-    // HAProxy prefers servers with few connections.
+    // Keep earlier attempts connected, because HAProxy prefers the node with the fewest connections.
     let mut others = Vec::new();
     while others.len() < 50 {
         let client = go_online(balancer, "juliet", &format!("apart-from-{server}-{}", others.len())).await?;
@@ -201,10 +201,11 @@ async fn go_online_elsewhere(machine: &Machine, balancer: SocketAddr, server: &s
         }
         others.push(client);
     }
-    bail!("HAProxy takes all clients to {server}")
+    bail!("HAProxy routed every client to {server}")
 }
 
-/// The container with this session. Checks that it knows the address of the client, and not that of HAProxy.
+/// Returns the container hosting this session, after checking that it sees the client's IP address rather than
+/// HAProxy's.
 fn server_of(machine: &Machine, client: &Jid) -> Result<&'static str> {
     for server in SERVERS {
         let sessions = list(machine, server, "session list").unwrap_or_default();
@@ -214,7 +215,7 @@ fn server_of(machine: &Machine, client: &Jid) -> Result<&'static str> {
             return Ok(server);
         }
     }
-    bail!("no server has {client}")
+    bail!("no node has a session for {client}")
 }
 
 fn upgrade_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
@@ -228,12 +229,12 @@ fn upgrade_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     let images = machine.sh("podman inspect --format '{{.ImageName}}' $(podman ps --quiet)")?;
     ensure!(images.matches("hearth:next").count() == 3, "{images}");
     wait_for_three_servers(machine, SERVERS[0], "member")?;
-    // The password is still the first one.
+    // Changing the variable must not have changed the original password.
     machine.sh("mv first.env .env")?;
     log_in_to_console(machine)
 }
 
-/// Checks that a compose file has no default for this variable.
+/// Checks that a Compose file has no default for `variable`.
 fn expect_refusal(machine: &Machine, file: &str, variable: &str) -> Result<()> {
     let checked = machine.sh(&format!(
         "printf '%s=x\\n' HEARTH_DOMAIN HEARTH_ACME__AGREE_TO_TERMS HEARTH_SECRET_KEY POSTGRES_PASSWORD > .env
@@ -245,7 +246,7 @@ fn expect_refusal(machine: &Machine, file: &str, variable: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks what others can reach: each public port with the authority's certificate, but no console.
+/// Checks that each public port serves the CA-issued certificate and that the admin console is not exposed.
 fn expect_public_ports(machine: &Machine) -> Result<()> {
     machine.wait_for(&format!(
         "curl --silent --show-error --fail --cacert authority.pem https://{DOMAIN}/chat"
@@ -257,12 +258,12 @@ fn expect_public_ports(machine: &Machine) -> Result<()> {
     }
     for port in 9090..=9093 {
         let connection = std::net::TcpStream::connect((PUBLIC, port));
-        ensure!(connection.is_err(), "others can reach the port {port}");
+        ensure!(connection.is_err(), "port {port} is publicly reachable");
     }
     Ok(())
 }
 
-/// Checks that coturn's container runs, and listens nowhere.
+/// Checks that the coturn container is running but not listening.
 fn expect_no_relay(machine: &Machine) -> Result<()> {
     machine.sh("docker compose exec coturn test -s /etc/coturn/addresses")?;
     let listening = machine.sh("ss --listening --tcp --udp -nH sport = :3478")?;
@@ -270,8 +271,8 @@ fn expect_no_relay(machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the check of this server gets relays by UDP and TCP, whose ports begin with these digits. Checks that
-/// the server has a proxy for files, too.
+/// Waits until `hearth check` allocates UDP and TCP relays on ports starting with `digits`, then checks that the file
+/// transfer proxy is also available.
 fn expect_relay(machine: &Machine, server: &str, digits: &str) -> Result<()> {
     let printed = eventually(|| {
         let printed = machine.sh(&format!("podman exec {server} hearth check || true"))?;
@@ -297,7 +298,7 @@ fn log_in_to_console(machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Opens a page of the console, and submits its form with these fields. Returns the next page.
+/// Loads a console page, submits its form with `fields` and returns the resulting page.
 fn submit(machine: &Machine, page: &str, action: &str, fields: &str) -> Result<String> {
     const CONSOLE: &str = "https://localhost:9091";
     let page = machine.sh(&format!("{BROWSER} {CONSOLE}{page}"))?;

@@ -1,4 +1,4 @@
-//! The Debian package and the tarball on a clean system, with the commands of the manual's chapter `install.md`.
+//! Tests the Debian package and the tarball on a clean system by running the commands in `install.md`.
 
 mod phone;
 
@@ -15,31 +15,31 @@ use crate::support::{artefact, block_on, downloaded_package};
 
 const DEB: &str = ".deb";
 const TARBALL: &str = ".tar.gz";
-/// Prints what the people of the test have stored, and the checksums of the key and their files.
+/// Script that prints the test users' data, plus checksums for the encryption key and uploaded files.
 const DATA: &str = "
     sudo hearth account list | cut -d ' ' -f 1
     sudo hearth archive search juliet@localhost --text speaks
     sudo hearth file list
     find /var/lib/hearth/secret.key /var/lib/hearth/files -type f | sort | xargs sha256sum";
-/// Installs the package again, with a higher version.
+/// Script that reinstalls the package under a higher version number.
 const UPGRADE: &str = "
     dpkg-deb --raw-extract hearth_*.deb /tmp/newer
     sed -i 's/^Version: .*/Version: 999.0.0-1/' /tmp/newer/DEBIAN/control
     dpkg-deb -Znone --build /tmp/newer /tmp/newer.deb
     sudo apt install /tmp/newer.deb";
-/// PostgreSQL accepts this only from a process of the user `hearth`.
+/// Uses peer authentication, so it only works for processes running as `hearth`.
 const LOCAL_DATABASE: &str = "postgres://hearth@localhost/hearth?host=/run/postgresql";
 const MAIN_PID: &str = "systemctl is-active hearth; systemctl show --property MainPID hearth";
 
-/// Succeeds if nothing listens at coturn's port.
+/// Script that succeeds if nothing is listening on coturn's port.
 const NO_RELAY: &str = "! systemctl is-active coturn && ! grep ':0D96 ' /proc/net/udp";
 
-/// The chapter's blocks of commands.
+/// The command blocks in `install.md`.
 struct Guide {
     checksums: String,
     install: String,
     calls: String,
-    /// Commands for the daily work.
+    /// Day-to-day administration commands.
     operate: String,
     remove: String,
     purge: String,
@@ -59,7 +59,7 @@ impl Guide {
             purge,
             run_tarball,
             install_tarball,
-        ] = blocks.map_err(|_| anyhow!("install.md has other blocks than these tests run"))?;
+        ] = blocks.map_err(|_| anyhow!("install.md has an unexpected number of command blocks"))?;
         Ok(Self {
             checksums,
             install,
@@ -100,7 +100,7 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
 
         // The manual says that this keeps a drained server stopped.
         machine.run("systemctl disable --now hearth; apt-get install --reinstall /tmp/newer.deb")?;
-        ensure!(machine.run(MAIN_PID).is_err(), "apt has started a disabled server");
+        ensure!(machine.run(MAIN_PID).is_err(), "apt started a disabled service");
         machine.run("systemctl enable --now hearth")?;
 
         machine.run(&guide.remove)?;
@@ -111,7 +111,7 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
         machine.prints("cat /etc/hearth/hearth.toml", "# A note.")?;
         machine.prints("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "640 root:hearth")?;
 
-        // Nobody can answer here.
+        // Without a terminal to confirm the deletion, a purge keeps the data.
         machine.prints(&guide.purge, "The data of Hearth stays")?;
         ensure!(!machine.has("/etc/hearth"));
         machine.run(&guide.install)?;
@@ -143,7 +143,7 @@ fn sudo_hearth_works_in_any_directory_whether_the_server_runs_or_not() -> Result
         machine.run(&add("bob"))?;
         machine.run("cd /root; sudo hearth backup backup.tar.gz; sudo hearth restore backup.tar.gz --replace --yes")?;
         machine.prints("sudo hearth check || true", "read from /etc/hearth/hearth.toml")?;
-        // A server that root starts by hand.
+        // Start the server manually as root.
         machine.run(
             "hearth run --ready-file /tmp/ready & until [ -e /tmp/ready ]; do sleep 0.1; done; kill $!; wait $!",
         )?;
@@ -204,13 +204,13 @@ fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
         ensure!(machine.run("systemd-analyze verify hearth.service")?.is_empty());
         let inside = "nsenter --mount --target $(systemctl show -P MainPID hearth)";
         machine.prints(&format!("! {inside} touch /srv/file"), "Read-only file system")?;
-        // `sudo hearth` follows this file as root.
+        // `sudo hearth` trusts this file as root, so the service user must not be able to modify it.
         machine.prints(
             "! sudo -u hearth tee -a /etc/hearth/hearth.toml </dev/null",
             "Permission denied",
         )?;
         machine.prints("grep Seccomp: /proc/$(systemctl show -P MainPID hearth)/status", "2")?;
-        // The port for automatic certificates.
+        // The service can still bind the privileged ACME port.
         machine.run(r#"printf '[acme]\nlisten = "127.0.0.1:80"\n' >> /etc/hearth/hearth.toml"#)?;
         machine.run("systemctl restart hearth; : </dev/tcp/127.0.0.1/80")?;
         let listening = child::run(Command::new("ss").args(["--listening", "--tcp", "-nH"]), "")?;
@@ -235,7 +235,7 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
         machine.run("echo 192.0.2.1 example.org >> /etc/hosts")?;
         machine.download(&coturn)?;
 
-        // Debian's coturn was there first, and relays for everybody.
+        // Debian's coturn is already installed and running as an open relay.
         machine.run("systemctl restart coturn; systemctl is-active coturn")?;
         machine.run(&guide.install)?;
         machine.prints("dpkg-query --show --showformat '${Recommends}' hearth", "coturn")?;
@@ -243,7 +243,7 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
         machine.run(&guide.remove)?;
         machine.prints("! systemctl is-enabled coturn", "disabled")?;
 
-        // apt installs both at once.
+        // Both packages are installed in the same apt run.
         machine.run("dpkg --purge coturn; apt-get install ./hearth_*.deb ./coturn_*.deb")?;
         machine.run(NO_RELAY)?;
         machine.run("systemctl start coturn")?;
@@ -259,7 +259,7 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
             "{checked}"
         );
 
-        // Neither the command, nor an upgrade or the removal of Hearth ends the running calls.
+        // Calls in progress must survive rerunning the setup, upgrading Hearth and removing it.
         let process = "systemctl is-active coturn; systemctl is-enabled coturn; systemctl show -P MainPID coturn";
         let before = machine.run(process)?;
         machine.prints(&format!("systemctl stop hearth\n{}", guide.calls), "is up to date")?;
@@ -287,16 +287,16 @@ fn the_package_has_manuals_completions_and_licences() -> Result<()> {
         for words in [
             "\nrustls v",
             "Copyright (c) Tokio Contributors",
-            // A notice that the Apache License requires, and the licence of a C library inside a crate.
+            // A notice required by the Apache License, and the license of a C library vendored in a crate.
             "Apache Arrow Object Store",
             "Microsoft Corporation, Daan Leijen",
             "Mozilla Public License Version 2.0",
             "GNU GENERAL PUBLIC LICENSE",
             "Ivan Sagalaev",
         ] {
-            ensure!(licences.contains(words), "the licences lack {words:?}");
+            ensure!(licences.contains(words), "license file is missing {words:?}");
         }
-        ensure!(!licences.contains("\nfantoccini v"), "a crate of the tests is listed");
+        ensure!(!licences.contains("\nfantoccini v"), "a dev-dependency is listed");
         Ok(())
     })
 }
@@ -329,7 +329,7 @@ fn the_tarball_runs_where_it_is_unpacked_and_as_a_service() -> Result<()> {
     })
 }
 
-/// The link to the wizard, from the lines of the journal that the package tells the operator to read.
+/// Extracts the setup wizard link from the journal, following the package's instructions to the operator.
 fn setup_link(machine: &Machine) -> Result<String> {
     let line = machine.until("sudo journalctl -u hearth -o cat -n 30 | grep '/setup?token='")?;
     let link = line.split_whitespace().rfind(|word| word.starts_with("http://"));

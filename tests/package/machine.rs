@@ -1,4 +1,4 @@
-//! A clean Debian system with systemd as process 1, run by systemd-nspawn. It shares the network of the test.
+//! A clean Debian system booted with systemd-nspawn. It runs systemd as PID 1 and shares the test's network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,31 +12,32 @@ use tests::support::namespaces::in_own_network;
 
 use crate::support::{artefact, debian_root};
 
-/// Packages that a minimal installation by Debian's installer has, too.
+/// Packages that a minimal install from the Debian installer would also include.
 const PACKAGES: &[&str] = &["ca-certificates", "dbus", "man-db", "sudo", "systemd-sysv"];
-/// Directory with the artefacts, in which commands run.
+/// Working directory for commands, containing the release artifacts.
 const DOWNLOADS: &str = "srv/downloads";
-/// Timeout for the boot, and for one command. Generous, because the machine may be busy.
+/// Timeout for booting and for each command, with headroom for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// With a `/run` of its own, systemd-nspawn leaves nothing behind, and needs no systemd outside.
+/// Boot script. With a private `/run`, systemd-nspawn leaves nothing behind and does not need systemd on the outer
+/// system.
 const BOOT: &str = r#"mount -t tmpfs tmpfs /run
 exec systemd-nspawn --boot --register=no --keep-unit --console=passive --directory "$0""#;
 
-/// A running system. It ends when this value is dropped.
+/// A booted system, terminated on drop.
 pub(crate) struct Machine {
     nspawn: Guarded,
     directory: TempDir,
 }
 
 impl Machine {
-    /// Runs the calling test with a new machine, in a network of its own. The machine has `SHA256SUMS`, and the artefact
-    /// whose name ends like this.
+    /// Runs `body` on a fresh machine in its own network namespace, with `SHA256SUMS` and the artifact whose name ends
+    /// in `ending` copied in.
     pub(crate) fn test(ending: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         Self::test_with(&[], ending, body)
     }
 
-    /// Like [`Machine::test`], with more packages of Debian.
+    /// Like [`Machine::test`], with additional Debian packages installed.
     pub(crate) fn test_with(packages: &[&str], ending: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let system = debian_root(&[PACKAGES, packages].concat())?;
         in_own_network(|| {
@@ -53,21 +54,21 @@ impl Machine {
         child::run(Command::new("tar").arg("-xf").arg(system).current_dir(&root), "")?;
         child::run(Command::new("cp").args(files).arg(downloads), "")?;
         fs::write(root.join("etc/apt/apt.conf.d/yes"), "APT::Get::Assume-Yes true;\n")?;
-        // In a PID namespace, nothing survives its first process.
+        // A PID namespace ensures that every process dies with the first one.
         let mut nspawn = Command::new("unshare");
         nspawn.args(["--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-ec", BOOT]);
         let nspawn = Guarded::spawn(nspawn.arg(root), &log)?;
         let machine = Self { nspawn, directory };
-        // Before the boot, the processes below systemd-nspawn still see the files outside.
+        // Until the system has booted, systemd-nspawn's children still see the outer file system.
         let booted = machine.until("test -d /srv/downloads && systemctl is-active multi-user.target");
         booted.with_context(|| child::last_lines(&log, 20))?;
         Ok(machine)
     }
 
-    /// Runs a script as root, without a terminal. Returns what it has printed, errors included.
+    /// Runs a script as root without a terminal, and returns its combined stdout and stderr.
     ///
     /// # Errors
-    /// If one of its commands fails.
+    /// Fails if any command in the script fails.
     pub(crate) fn run(&self, script: &str) -> Result<String> {
         let systemd = first_child(first_child(self.nspawn.id())?)?;
         let mut shell = child::bounded("nsenter", TIMEOUT);
@@ -77,7 +78,7 @@ impl Machine {
         child::run(shell.args(["bash", "-e", "-o", "pipefail", "-c", &script]), "")
     }
 
-    /// Repeats a script until it succeeds. Returns what it has printed then.
+    /// Retries a script until it succeeds, and returns its output.
     pub(crate) fn until(&self, script: &str) -> Result<String> {
         let began = Instant::now();
         loop {
@@ -85,24 +86,24 @@ impl Machine {
             if outcome.is_ok() || began.elapsed() > TIMEOUT {
                 return outcome;
             }
-            ensure!(self.nspawn.wait_for_output(POLL_INTERVAL), "the machine has ended");
+            ensure!(self.nspawn.wait_for_output(POLL_INTERVAL), "systemd-nspawn exited");
         }
     }
 
-    /// Runs a script, and checks that it prints these words. Returns all that it has printed.
+    /// Runs a script, checks that its output contains `words`, and returns the output.
     pub(crate) fn prints(&self, script: &str, words: &str) -> Result<String> {
         let printed = self.run(script)?;
         ensure!(printed.contains(words), "{script} did not print {words:?}:\n{printed}");
         Ok(printed)
     }
 
-    /// Copies a file into the directory in which commands run.
+    /// Copies a file into the machine's working directory.
     pub(crate) fn download(&self, file: &Path) -> Result<()> {
         let downloads = self.directory.path().join("root").join(DOWNLOADS);
         child::run(Command::new("cp").arg(file).arg(downloads), "").map(drop)
     }
 
-    /// Returns whether the machine has a file or a directory with this path.
+    /// Returns whether `path` exists on the machine.
     pub(crate) fn has(&self, path: &str) -> bool {
         let root = self.directory.path().join("root");
         root.join(path.trim_start_matches('/')).exists()
@@ -112,5 +113,5 @@ impl Machine {
 fn first_child(pid: u32) -> Result<u32> {
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
     let first = children.split_whitespace().next();
-    Ok(first.context("the machine has no process 1")?.parse()?)
+    Ok(first.context("init process not found")?.parse()?)
 }

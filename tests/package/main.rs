@@ -1,7 +1,7 @@
-//! Tests of what is released: packages, image, chart, monitoring and workflows, each with the real tools.
+//! Tests the release artifacts (packages, image, Helm chart, monitoring configuration and workflows) with real tools.
 //!
-//! They are not part of the usual test run. `cargo xtask package --test` builds the artefacts, installs the tools and
-//! runs them. They need root, for namespaces and containers.
+//! These tests are not part of the regular run. `cargo xtask package --test` builds the artifacts, installs the tools
+//! and runs the tests, which need root for namespaces and containers.
 
 mod chart;
 mod container_clients;
@@ -14,7 +14,7 @@ mod podman;
 mod support;
 mod workflows;
 
-// The browser of the console's tests. These tests need only a part of it.
+// Browser helpers shared with the console tests. Only some of them are used here.
 #[allow(dead_code)]
 #[path = "../console/chat_client.rs"]
 mod chat_client;
@@ -24,7 +24,7 @@ mod chromium;
 #[path = "../console/first_chat.rs"]
 mod first_chat;
 
-/// Values that the browser's steps take from the fixture of their tests.
+/// Stand-in for the console tests' `fixture` module, which the shared browser helpers import.
 mod fixture {
     pub(crate) const PASSWORD: &str = "Vom Eise befreit sind Strom";
     pub(crate) const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);

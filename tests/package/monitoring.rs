@@ -1,4 +1,4 @@
-//! The metrics, the alert rules and the queries of the dashboard, with a real Prometheus.
+//! Tests metrics, alert rules and dashboard queries against a real Prometheus.
 
 use std::{fs, net::SocketAddr, path::Path, process::Command};
 
@@ -14,7 +14,7 @@ use tests::support::{
 
 use crate::support::repository;
 
-/// A Prometheus with the example configuration and its rules.
+/// A Prometheus instance running the example configuration and alert rules.
 struct Prometheus {
     address: SocketAddr,
     _process: Guarded,
@@ -69,12 +69,12 @@ fn a_killed_server_a_failed_backup_and_a_certificate_with_19_days_left_fire_aler
     }
     until(|| {
         let firing = prometheus.firing()?;
-        ensure!(firing == expected, "{firing:?} fire instead of {expected:?}");
+        ensure!(firing == expected, "expected alerts {expected:?}, got {firing:?}");
         Ok(())
     })
 }
 
-/// Starts three servers. The backups of the senior n1 fail, and the certificate of n2 has 19 days left.
+/// Starts three nodes. Backups fail on the leader, n1, and n2's certificate expires in 19 days.
 fn start_cluster(database: &str, directory: &Path) -> Result<[Server; 3]> {
     let (mut first, mut second) = (Home::in_cluster(1, database)?, Home::in_cluster(2, database)?);
     for (variable, value) in FAILING_BACKUP {
@@ -113,7 +113,7 @@ impl Prometheus {
         })
     }
 
-    /// Waits until every query of the dashboard has a result.
+    /// Waits until every dashboard query returns data.
     fn until_dashboard_has_data(&self) -> Result<()> {
         let dashboard: Value = serde_json::from_str(&fs::read_to_string(repository("docker/grafana/hearth.json"))?)?;
         let panels = dashboard["panels"].as_array().context("the dashboard has no panels")?;
@@ -124,7 +124,7 @@ impl Prometheus {
                     .replace("$job", "hearth")
                     .replace("$instance", ".*")
                     .replace("$__rate_interval", "1m");
-                // No backup succeeds here, and the panel hides the time 0.
+                // No backup succeeds in this test, and the panel filters out a zero timestamp.
                 let has_data = !query.contains("backup_last_success");
                 until(|| {
                     ensure!(
@@ -139,9 +139,9 @@ impl Prometheus {
         Ok(())
     }
 
-    /// The alerts that fire, sorted, each with its instance or server.
+    /// Returns the sorted list of firing alerts, each with its `instance` or `server` label.
     fn firing(&self) -> Result<Vec<String>> {
-        // A busy machine may well make the servers slow.
+        // Ignore the slowness alert, which a busy test machine can trigger.
         let alerts = self.query(r#"ALERTS{alertstate="firing", alertname!="HearthServerSlow"}"#)?;
         let describe = |alert: &Value| {
             let label = |name| alert["metric"][name].as_str().unwrap_or_default();

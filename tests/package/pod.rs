@@ -1,4 +1,5 @@
-//! The work of a kubelet: runs a pod as a container, with its environment, security context, files and probes.
+//! A minimal kubelet substitute that runs a pod as a container, honoring its environment, security context, volumes and
+//! probes.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::podman::Machine;
 
-/// Variables that Kubernetes sets for a Service named `hearth`, in pods that do not turn this off.
+/// Variables that Kubernetes injects for a Service named `hearth` unless the pod disables service links.
 const SERVICE_LINKS: [&str; 3] = [
     "HEARTH_SERVICE_HOST=10.96.0.7",
     "HEARTH_PORT=tcp://10.96.0.7:5222",
@@ -65,7 +66,7 @@ impl Pod {
         Ok(())
     }
 
-    /// Address of the port with this name.
+    /// Returns the socket address of the named container port.
     pub(crate) fn address(&self, name: &Value) -> Result<SocketAddr> {
         let mut ports = items(&self.object["spec"]["containers"][0]["ports"]);
         let port = ports.find(|port| port["name"] == *name);
@@ -78,7 +79,7 @@ impl Pod {
     }
 }
 
-/// The variables of the container, one in each line.
+/// Resolves the container's environment variables into env file format.
 fn environment(machine: &Machine, pod: &Value) -> Result<String> {
     let mut variables: Vec<(&str, String)> = Vec::new();
     for variable in items(&pod["spec"]["containers"][0]["env"]) {
@@ -104,7 +105,7 @@ fn environment(machine: &Machine, pod: &Value) -> Result<String> {
         .join("\n"))
 }
 
-/// Creates the directory of a volume. It belongs to root and to the pod's group.
+/// Creates a volume's directory, owned by root and the pod's `fsGroup`.
 fn volume(machine: &Machine, spec: &Value, name: &Value) -> Result<String> {
     let volume = items(&spec["volumes"]).find(|volume| volume["name"] == *name);
     let volume = volume.with_context(|| format!("no volume {name}"))?;
@@ -118,7 +119,7 @@ fn volume(machine: &Machine, spec: &Value, name: &Value) -> Result<String> {
         }
         format!("chmod 755 .; chmod {mode:o} *")
     } else {
-        bail!("the chart needs no such volume: {volume}")
+        bail!("unsupported volume type: {volume}")
     };
     let group = &spec["securityContext"]["fsGroup"];
     machine.sh(&format!("cd {directory}; chgrp -R {group} .; {mode}"))?;

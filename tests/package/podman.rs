@@ -1,4 +1,4 @@
-//! Podman in the namespaces of one test, with a storage of its own. Guides call it as `docker`, and Docker Compose uses
+//! Runs Podman in per-test namespaces with private storage. Guides invoke it as `docker`, and Docker Compose talks to
 //! its API.
 
 use std::fs;
@@ -17,16 +17,16 @@ use tests::support::namespaces::in_own_machine;
 
 use crate::support::{artefact, debian_root};
 
-/// Domain of the servers, as in the guides.
+/// The XMPP domain used in the guides.
 pub(crate) const DOMAIN: &str = "example.org";
-/// The public address of this machine. The domain points to it.
+/// The machine's public IP address, which `DOMAIN` resolves to.
 pub(crate) const PUBLIC: &str = "192.0.2.1";
 /// Name of the released image.
 pub(crate) const IMAGE: &str = concat!("localhost/hearth:", env!("CARGO_PKG_VERSION"));
-/// Timeout for a script, and for a state to come about.
+/// Timeout for a single script, and for retry loops.
 const TIMEOUT: Duration = Duration::from_secs(200);
 
-/// Settings that work without systemd, and on a machine with low limits.
+/// A `containers.conf` that works without systemd and with low ulimits.
 const SETTINGS: &str = r#"
 [containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
@@ -43,20 +43,20 @@ const DOCKER: &str = r#"#!/bin/sh
 if [ "$1" = compose ]; then shift; exec docker-compose "$@"; fi
 exec podman "$@"
 "#;
-/// Podman leaves health checks to the timers of systemd.
+/// Runs health checks periodically, which Podman would normally delegate to systemd timers.
 const HEALTH_TIMER: &str = "while sleep 3; do \
     podman ps --quiet --filter label=org.opencontainers.image.title=Hearth | \
     xargs -r -n1 podman healthcheck run || true; done";
 
 /// A machine with Podman and stand-ins for the public images.
 pub(crate) struct Machine {
-    /// Programs that run until the test ends.
+    /// Background processes that run until the test ends.
     services: Vec<Guarded>,
     directory: TempDir,
 }
 
 impl Machine {
-    /// Runs a test on a new machine. If it fails, the error has the logs of all containers.
+    /// Runs a test on a fresh machine. On failure, the error includes all container logs.
     pub(crate) fn run(test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let debian = debian_root(&["coturn", "haproxy", "libcap2-bin", "postgresql"])?;
         in_own_machine(|| {
@@ -65,9 +65,9 @@ impl Machine {
                 directory: tempfile::tempdir()?,
             };
             machine.start(&debian.display().to_string())?;
-            // The clients of testkit panic.
+            // The testkit clients report failure by panicking.
             let result = catch_unwind(AssertUnwindSafe(|| test(&mut machine)));
-            let result = result.unwrap_or_else(|_| Err(anyhow!("a client has failed")));
+            let result = result.unwrap_or_else(|_| Err(anyhow!("a client panicked")));
             result.with_context(|| machine.logs())
         })
     }
@@ -89,7 +89,7 @@ impl Machine {
              ip link add eth0 up type veth peer router
              ip link set router up
              ip address add {PUBLIC}/32 dev eth0
-             # A bridge may get another hardware address when a container comes or goes. The others must learn it.
+             # A bridge's MAC address can change as containers come and go, so announce such changes.
              echo 1 > /proc/sys/net/ipv4/conf/all/arp_notify
              ln -s {image:?} .
              podman import {debian:?} localhost/debian
@@ -104,27 +104,27 @@ impl Machine {
         self.wait_for("podman --url $DOCKER_HOST version").map(drop)
     }
 
-    /// A file in the working directory of all scripts.
+    /// Resolves `name` against the scripts' working directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    /// Runs a script, and returns its output.
+    /// Runs a script and returns its output.
     pub(crate) fn sh(&self, script: &str) -> Result<String> {
         child::run(self.bash(&mut child::bounded("bash", TIMEOUT), script), "")
     }
 
-    /// Runs a script that prints JSON.
+    /// Runs a script and parses its output as JSON.
     pub(crate) fn json(&self, script: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.sh(script)?)?)
     }
 
-    /// Runs a script again and again, until it succeeds.
+    /// Retries a script until it succeeds.
     pub(crate) fn wait_for(&self, script: &str) -> Result<String> {
         eventually(|| self.sh(script))
     }
 
-    /// Runs a script until the test ends.
+    /// Runs a script in the background until the test ends.
     pub(crate) fn spawn(&mut self, name: &str, script: &str) -> Result<()> {
         let log = self.path(&format!("{name}.log"));
         let service = Guarded::spawn(self.bash(&mut Command::new("bash"), script), &log)?;
@@ -152,14 +152,14 @@ impl Machine {
 }
 
 impl Drop for Machine {
-    /// Processes, mounts and networks end with the namespaces. But control groups and files would stay.
+    /// Cleans up cgroups and files, which unlike processes, mounts and networks would outlive the namespaces.
     fn drop(&mut self) {
         self.services.clear();
         let _ = self.sh("podman rm --all --force --time 0; umount --recursive storage/overlay");
     }
 }
 
-/// The commands of a chapter of the manual, which a test runs in their order.
+/// A chapter's command blocks, which a test must consume in order.
 pub(crate) struct Guide(std::vec::IntoIter<String>);
 
 impl Guide {
@@ -167,22 +167,22 @@ impl Guide {
         Ok(Self(markdown::blocks(chapter, "sh package")?.into_iter()))
     }
 
-    /// The next block of commands, which must have these words.
+    /// Returns the next command block, checking that it contains `words`.
     pub(crate) fn next(&mut self, words: &str) -> Result<String> {
         let block = self.0.next().unwrap_or_default();
-        ensure!(block.contains(words), "expected a block with {words:?}, not: {block}");
+        ensure!(block.contains(words), "expected a block containing {words:?}, got: {block}");
         Ok(block)
     }
 
-    /// Checks that no block is left.
+    /// Checks that every block has been consumed.
     pub(crate) fn finish(mut self) -> Result<()> {
         let left = self.0.next();
-        ensure!(left.is_none(), "no test runs {left:?}");
+        ensure!(left.is_none(), "untested block: {left:?}");
         Ok(())
     }
 }
 
-/// Repeats an attempt until it succeeds.
+/// Retries `attempt` until it succeeds or `TIMEOUT` elapses.
 pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-//! Artefacts and clean Debian systems for the tests.
+//! Locates release artifacts and builds clean Debian root file systems.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use tests::support::{child, tools};
 /// Debian 12, the oldest system that the packages support.
 const SUITE: &str = "bookworm";
 
-/// The file of the release whose name ends like this, from `HEARTH_PACKAGES` or `target/package`.
+/// Finds the release artifact whose name ends in `ending`, in `HEARTH_PACKAGES` or `target/package`.
 pub(crate) fn artefact(ending: &str) -> Result<PathBuf> {
     let default = || Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("package");
     let directory = std::env::var_os("HEARTH_PACKAGES").map_or_else(default, PathBuf::from);
@@ -20,12 +20,12 @@ pub(crate) fn artefact(ending: &str) -> Result<PathBuf> {
         .with_context(|| format!("{} has no *{ending}: run `cargo xtask package`", directory.display()))
 }
 
-/// A file of the repository.
+/// Resolves `path` against the repository root.
 pub(crate) fn repository(path: &str) -> PathBuf {
     tools::source("..").join(path)
 }
 
-/// A tar archive of a minimal Debian system with these additional packages. The first call downloads them.
+/// Returns a tarball of a minimal Debian system with `packages` added, building it on first use.
 pub(crate) fn debian_root(packages: &[&str]) -> Result<PathBuf> {
     let name = [&[SUITE], packages].concat().join("_");
     let archive = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.tar"));
@@ -40,7 +40,7 @@ pub(crate) fn debian_root(packages: &[&str]) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// The file of a Debian package. The first call downloads it.
+/// Returns the path to a Debian package, downloading it on first use.
 pub(crate) fn downloaded_package(name: &str) -> Result<PathBuf> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{SUITE}_{name}.download"));
     fs::create_dir_all(&directory)?;
@@ -53,7 +53,7 @@ pub(crate) fn downloaded_package(name: &str) -> Result<PathBuf> {
     Ok(directory
         .read_dir()?
         .next()
-        .context("apt has downloaded nothing")??
+        .context("apt-get did not download a file")??
         .path())
 }
 

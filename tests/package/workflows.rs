@@ -1,4 +1,5 @@
-//! The workflows for GitHub. Only GitHub can run them; actionlint checks them, and their scripts with ShellCheck.
+//! Static checks for the GitHub Actions workflows, which cannot run locally. actionlint also runs ShellCheck on their
+//! scripts.
 
 use std::{fs, process::Command};
 

@@ -1,4 +1,5 @@
-//! Calls through coturn, with the configuration that `hearth calls setup` writes. Each test has a network of its own.
+//! Calls relayed through coturn, using the configuration from `hearth calls setup`. Each test has its own network
+//! namespace.
 
 use std::{fs, net::TcpStream, path::PathBuf, process::Command, time::Duration};
 
@@ -13,11 +14,11 @@ use tests::support::{
 
 use crate::self_test::{outcomes, self_test};
 
-/// Address of the machine in its private network, and the one that the world sees.
+/// The machine's private IP address. From outside, it appears as `PUBLIC`.
 const LOCAL: &str = "10.0.0.5";
 const PUBLIC: &str = "192.0.2.1";
 const PASSWORD: &str = "Vom Eise befreit sind Strom";
-/// Timeout for the clients, on a busy machine.
+/// Client timeout, with headroom for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[test]
@@ -27,7 +28,7 @@ fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
         machine.set_up()?;
         let coturn = machine.coturn(|text| text)?;
         machine.call()?;
-        // The self-test allocates a relay by UDP and one by TCP.
+        // The self-test allocates one relay over UDP and one over TCP.
         assert_eq!(outcomes(&self_test(&machine.0)?), "PPPPPPPPPP");
         drop(coturn);
         assert_eq!(outcomes(&self_test(&machine.0)?), "PPPPPPPPFF");
@@ -35,7 +36,7 @@ fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
     })
 }
 
-/// Packets to the public address reach only the port for clients, so the relay must reach itself without the router.
+/// Only the client-facing port is forwarded, so relay-to-relay traffic must work without hairpin NAT.
 #[test]
 fn behind_nat_two_users_of_the_relay_reach_each_other() -> Result<()> {
     in_own_network(|| {
@@ -52,7 +53,7 @@ fn the_check_allocates_a_relay_and_names_what_is_wrong_with_it() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::behind_nat()?;
         machine.set_up()?;
-        // Beginnings of the lines that are removed from the configuration, a line that is added, and the finding.
+        // Each case lists prefixes of configuration lines to remove, a line to add, and the expected finding.
         for (removed, added, level, words) in [
             (&[][..], "", "ok", "has allocated the relay 192.0.2.1:61"),
             (
@@ -95,11 +96,11 @@ fn the_check_allocates_a_relay_and_names_what_is_wrong_with_it() -> Result<()> {
     })
 }
 
-/// The machine of a test, with a running Hearth.
+/// A simulated machine running Hearth.
 struct Machine(Server);
 
 impl Machine {
-    /// Connects the machine to its private network, and runs these further commands.
+    /// Sets up the private network, runs the additional shell `commands` and starts the server.
     fn start(commands: &str) -> Result<Self> {
         let script = format!(
             "echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6 || true
@@ -131,7 +132,7 @@ impl Machine {
         self.0.home().hearth(&arguments, "")
     }
 
-    /// Starts coturn with the written configuration, after this change.
+    /// Starts coturn after applying `change` to the generated configuration.
     fn coturn(&self, change: impl Fn(String) -> String) -> Result<Guarded> {
         let (used, log) = (self.file("used.conf"), self.file("coturn.log"));
         fs::write(&used, change(fs::read_to_string(self.file("turnserver.conf"))?))?;
@@ -141,14 +142,14 @@ impl Machine {
         let has_udp = || child::run(Command::new("ss").args(["-Huan", "src", &format!("{LOCAL}:3478")]), "");
         while TcpStream::connect((PUBLIC, 3478)).is_err() || has_udp()?.is_empty() {
             let is_running = coturn.wait_for_output(Duration::from_millis(50));
-            ensure!(is_running, "coturn has ended:\n{}", child::last_lines(&log, 20));
+            ensure!(is_running, "coturn exited:\n{}", child::last_lines(&log, 20));
         }
         Ok(coturn)
     }
 
-    /// The findings of `hearth check` about calls, each as its level and message.
+    /// Returns the call-related findings from `hearth check`, formatted as `level message`.
     fn check(&self) -> Result<Vec<String>> {
-        // With errors, the check fails. Its output is then a part of the error.
+        // The command fails if it finds errors, in which case its output is embedded in the error message.
         let printed = self.0.home().hearth(&["check", "--json"], "");
         let printed = printed.unwrap_or_else(|error| error.to_string());
         let json = &printed[printed.find("[\n").unwrap()..=printed.rfind(']').unwrap()];
@@ -159,7 +160,7 @@ impl Machine {
     }
 
     fn call(&self) -> Result<()> {
-        // coturn refuses user names with a backslash, which the escapes of XEP-0106 have.
+        // coturn rejects usernames that contain a backslash, as XEP-0106 escapes do.
         let names = ["朱丽叶", r"d\27artagnan"];
         for name in names {
             self.0.home().add_account(name, PASSWORD)?;

@@ -1,4 +1,4 @@
-//! A host whose accounts are in OpenLDAP, or in Active Directory. `HEARTH_DIRECTORY_PEOPLE` sets the size.
+//! A virtual host backed by OpenLDAP or Active Directory. `HEARTH_DIRECTORY_PEOPLE` sets the number of generated users.
 
 use std::time::{Duration, Instant};
 
@@ -18,11 +18,12 @@ use crate::{
     slapd::Slapd,
 };
 
-/// Password of the account that searches.
+/// Password for the bind account.
 pub(crate) const READER_PASSWORD: &str = "reader-secret";
-/// Password of the people.
+/// Password shared by all directory users.
 pub(crate) const SECRET: &str = "wonderland";
-/// Name, given name and family name. The group `team` has Ben and O'Brien; `staff` has Ann and `team`.
+/// Username, given name and family name. The `team` group contains Ben and O'Brien, and `staff` contains Ann and
+/// `team`.
 pub(crate) const PEOPLE: [[&str; 3]; 8] = [
     ["ann", "Ann", "Archer"],
     ["ben", "Ben", "Stone"],
@@ -34,29 +35,29 @@ pub(crate) const PEOPLE: [[&str; 3]; 8] = [
     ["lee@localhost", "Lee", "Local"],
 ];
 
-/// A server that has [`PEOPLE`].
+/// An LDAP server populated with [`PEOPLE`].
 pub(crate) trait Directory {
-    /// Number of people that only this kind has.
+    /// Number of additional users specific to this implementation.
     const OTHER_PEOPLE: usize;
-    /// Further groups of Ann, each with the localpart of its other member.
+    /// Additional groups that Ann belongs to, each paired with the other member's localpart.
     const GROUPS_OF_ANN: &[(&str, &str)];
-    /// An attribute with the value that disables a person.
+    /// The attribute and value that mark a user as disabled.
     const DISABLED: (&str, &str);
 
-    /// Arguments of `hearth auth-backend set`.
+    /// Returns the arguments for `hearth auth-backend set`.
     fn settings(&self) -> Vec<String>;
-    /// Sets attributes of a person.
+    /// Replaces attributes on a user's entry.
     async fn replace(&self, name: &str, values: &[(&str, &str)]) -> Result<()>;
     async fn delete(&self, name: &str) -> Result<()>;
-    /// Kills the server. Its entries remain.
+    /// Kills the server, keeping its data.
     fn stop(&mut self);
-    /// Starts the server, at the same address.
+    /// Starts the server again at the same URL.
     async fn restart(&mut self) -> Result<()>;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn openldap_has_the_accounts() -> Result<()> {
-    // More than it returns for one search.
+    // Exceed OpenLDAP's size limit for a single search.
     let people = further_people(700);
     story(Slapd::start(people).await?, people).await
 }
@@ -102,13 +103,13 @@ struct Office<D> {
 }
 
 impl<D: Directory> Office<D> {
-    /// Also waits for the first comparison, and logs in meanwhile.
+    /// Adds the backend and waits for its first sync, checking that logins work in the meantime.
     async fn add_source(&self) -> Result<()> {
         let settings = self.directory.settings();
         let mut command = vec!["auth-backend", "set", DOMAIN, "ldap", "--file", "bind_password=-"];
         command.extend(settings.iter().map(String::as_str));
         self.hearth(&command, &format!("{READER_PASSWORD}\n"))?;
-        // The running server reads the new setting a moment later. Then it offers only PLAIN.
+        // Wait for the server to pick up the backend, at which point it only offers PLAIN.
         while self.connect().open(DOMAIN).await.1.to_xml().contains("SCRAM") {
             sleep(POLL_INTERVAL).await;
         }
@@ -126,7 +127,7 @@ impl<D: Directory> Office<D> {
             ensure!(!log.contains("a comparison was not complete"), "{log}");
             if log.contains("a source has new people") {
                 println!(
-                    "first comparison: {:?}; slowest login meanwhile: {slowest:?}",
+                    "first sync: {:?}; slowest concurrent login: {slowest:?}",
                     began.elapsed()
                 );
                 return Ok(());
@@ -191,7 +192,7 @@ impl<D: Directory> Office<D> {
         self.directory.delete("dana").await?;
         let began = Instant::now();
         let report = self.compare()?;
-        println!("later comparison: {:?}", began.elapsed());
+        println!("subsequent sync: {:?}", began.elapsed());
         assert_has(&report["left_out"].to_string(), "o'brien");
 
         for (name, mut client) in leaving {
@@ -246,12 +247,12 @@ impl<D: Directory> Office<D> {
         Ok(())
     }
 
-    /// The report of a new comparison. It fails if that has problems.
+    /// Runs a sync and returns its report. Fails if the sync reports problems.
     fn compare(&self) -> Result<Value> {
         loop {
             let command = ["auth-backend", "sync", DOMAIN, "ldap", "--json", "--wait-secs=55"];
             let report: Value = serde_json::from_str(&self.hearth(&command, "")?)?;
-            // Otherwise an earlier comparison has taken the time.
+            // A null report means that an earlier sync used up the wait, so retry.
             if !report.is_null() {
                 return Ok(report);
             }
@@ -266,7 +267,7 @@ impl<D: Directory> Office<D> {
         Connect::DirectTls(self.server.addresses().c2s_tls)
     }
 
-    /// Logs in with PLAIN. The error is the condition.
+    /// Logs in with PLAIN, returning the SASL condition on failure.
     async fn log_in(&self, name: &str, password: &str) -> Result<Client, String> {
         let jid: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
         match self.connect().log_in_plain(&jid, password).await {
@@ -290,7 +291,7 @@ async fn search(client: &mut Client, family_name: &str) -> String {
     answer.to_xml()
 }
 
-/// The item of the roster for this localpart; empty if there is none.
+/// Returns the roster item for a localpart as XML, or an empty string if there is none.
 async fn contact(client: &mut Client, name: &str) -> String {
     let answer = client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
     let mut items = answer.find("query", protocol::ns::ROSTER).unwrap().elements();

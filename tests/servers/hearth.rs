@@ -1,4 +1,4 @@
-//! Two servers of this kind, with one domain each.
+//! Federation between two Hearth servers.
 
 use anyhow::Result;
 use protocol::ns;
@@ -7,7 +7,7 @@ use tests::support::{ports, process::DOMAIN};
 
 use crate::people::{PASSWORD, configured, meet, online, start_server, visit_room};
 
-/// Domain of the other server.
+/// The remote server's domain.
 const VERONA: &str = "verona.test";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,5 @@
-//! Hearth and other servers: another Hearth with its own domain, and Prosody. People on both sides talk, see each
-//! other's presence, and meet in a chat room. Also LDAP directories with accounts, coturn for calls, and
-//! the move from Openfire.
+//! Interoperability tests against real servers: federation with Prosody and a second Hearth (messages, presence and
+//! rooms), LDAP directories, coturn, and imports from Openfire.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod calls;

@@ -1,4 +1,5 @@
-//! Romeo, at Prosody, is in a room here. He stays over breaks, crashes and drains, or is told that he is out.
+//! A Prosody user in a Hearth room must either stay joined through disconnects, crashes and drains, or be notified of
+//! their removal.
 
 use std::{
     net::Ipv4Addr,
@@ -31,14 +32,14 @@ use crate::{
     prosody::{Prosody, VERONA},
 };
 
-/// Timeout for three servers to form a cluster.
+/// Timeout for three nodes to form a cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for a server to react to a broken connection.
 const BREAK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Key for secrets. Dialback needs it, and a node may die before the others have asked it for its own.
+/// Preconfigured encryption key. Dialback needs it, and a node could die before its peers have fetched a generated one.
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
-/// Passes connections on to a port that the test chooses.
+/// A TCP proxy whose target port the test can change.
 pub(crate) struct Proxy {
     pub(crate) port: u16,
     target: watch::Sender<Option<u16>>,
@@ -66,21 +67,21 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Chooses the port for new connections.
+    /// Sets the target port for new connections.
     pub(crate) fn choose(&self, target: u16) {
         self.target.send_replace(Some(target));
     }
 
-    /// Refuses new connections, ends the open ones, and waits until their callers have closed them, too.
+    /// Starts refusing connections, shuts down the open ones, and waits for their initiators to close them too.
     async fn cut(&self) -> Result<()> {
         self.target.send_replace(None);
         let closed = timeout(BREAK_TIMEOUT, self.target.closed()).await;
-        closed.context("the server keeps a connection that has ended")
+        closed.context("the server did not close a dead connection")
     }
 
     async fn wait_for_refusal(&self) -> Result<()> {
         let refused = timeout(BREAK_TIMEOUT, self.refused.notified()).await;
-        refused.context("the server does not connect again")
+        refused.context("the server did not try to reconnect")
     }
 }
 
@@ -95,7 +96,7 @@ async fn pass_on(mut socket: TcpStream, port: u16, mut target: watch::Receiver<O
     Ok(())
 }
 
-/// A server that finds Prosody and its rooms at this port.
+/// Routes Prosody's domain and its components to `port`.
 pub(crate) fn federating(home: Home, port: u16) -> Home {
     let routes = ["", "rooms.", "archived.", "push."].map(|service| format!("{service}{VERONA}=127.0.0.1:{port}"));
     home.with("HEARTH_PROPERTIES__S2S__ROUTES", &routes.join(","))
@@ -115,7 +116,7 @@ async fn juliet_at(server: &Server) -> Client {
     .await
 }
 
-/// Creates a persistent room, which runs on this server.
+/// Creates a persistent room hosted on the given node.
 pub(crate) fn create_room(server: &Server, name: &str) -> Result<String> {
     let (room, owner) = (format!("{name}@conference.{DOMAIN}"), format!("juliet@{DOMAIN}"));
     block_in_place(|| server.home().hearth(&["room", "create", &room, "--owner", &owner], ""))?;
@@ -143,7 +144,7 @@ async fn say(client: &mut Client, room: &str, text: &str) {
     hear(client, room, text).await;
 }
 
-/// Asserts that this is the next message of the room.
+/// Asserts that the next message from `room` has the body `text`.
 async fn hear(client: &mut Client, room: &str, text: &str) {
     let is_message = |it: &Element| is_from(it, room) && it.find("body", ns::CLIENT).is_some();
     let message = client.receive(is_message).await;
@@ -151,7 +152,7 @@ async fn hear(client: &mut Client, room: &str, text: &str) {
     assert_eq!(message.find("body", ns::CLIENT).unwrap().own_text(), text);
 }
 
-/// Each says something, and hears the other. Afterwards both messages have passed both servers.
+/// Exchanges one message in each direction, and returns once both servers have processed both.
 async fn talk(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
     say(juliet, room, &format!("Juliet, {when}")).await;
     hear(romeo, room, &format!("Juliet, {when}")).await;
@@ -166,7 +167,7 @@ async fn talk(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
     }
 }
 
-/// The next presence that says that an occupant has left, as XML.
+/// Waits for `occupant`'s unavailable presence and returns it as XML.
 async fn departure(client: &mut Client, occupant: &str) -> String {
     let is_departure = |it: &Element| it.get("type") == Some("unavailable") && it.get("from") == Some(occupant);
     client.receive(is_departure).await.to_xml()
@@ -187,7 +188,7 @@ async fn an_occupant_at_prosody_stays_over_a_break_and_a_crash_and_is_told_of_a_
     enter(&mut juliet, &room).await;
     talk(&mut juliet, &mut romeo, &room, "at first").await;
 
-    // After dialback, Prosody offers no acknowledgements. A message that is written during the break would be lost.
+    // Prosody offers no acks after dialback, so a message written while the connection is going down would be lost.
     outgoing.cut().await?;
     say(&mut juliet, &room, "one").await;
     outgoing.wait_for_refusal().await?;
@@ -236,7 +237,7 @@ async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_kill
     killed.kill();
     talk(&mut juliet, &mut romeo, &garden, "after the crash").await;
 
-    // The room runs on the node that stops, on another one, and at Prosody.
+    // One room each on the draining node, on a surviving node and on Prosody.
     let rooms = [
         create_room(&drained, "hall")?,
         create_room(&last, "tomb")?,
@@ -265,12 +266,12 @@ pub(crate) async fn wait_for_members(server: &Server, count: usize) -> Result<()
     loop {
         let nodes = block_in_place(|| server.home().hearth(&["cluster", "nodes", "--json"], ""))?;
         let rows: Value = serde_json::from_str(&nodes)?;
-        let rows = rows.as_array().context("nodes are a list")?;
+        let rows = rows.as_array().context("expected a JSON array of nodes")?;
         let is_member = |row: &&Value| row["state"] == "member" && !row["sessions"].is_null();
         if rows.iter().filter(is_member).count() == count {
             return Ok(());
         }
-        ensure!(began.elapsed() < CLUSTER_TIMEOUT, "no cluster: {nodes}");
+        ensure!(began.elapsed() < CLUSTER_TIMEOUT, "cluster did not form: {nodes}");
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Juliet has an account here, and Romeo on another server.
+//! Shared federation scenarios between Juliet, a local user, and Romeo, a user on a remote server.
 
 use std::time::Duration;
 
@@ -11,11 +11,10 @@ use tests::support::{
 };
 
 pub(crate) const PASSWORD: &str = "with the light wings of love";
-/// Interval for looking whether another process is ready.
+/// How often to poll while waiting for another process.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Starts a server that finds the other domain at this port, and has an account for Juliet. Other servers find it at
-/// the returned port.
+/// Starts a server with an account for Juliet and a route to the remote domain. Returns the server and its s2s port.
 pub(crate) fn start_server(other_domain: &str, other_port: u16) -> Result<(Server, u16)> {
     let port = ports::free()?;
     let server = configured(&format!("{other_domain}=127.0.0.1:{other_port}"), port)?.start()?;
@@ -23,7 +22,7 @@ pub(crate) fn start_server(other_domain: &str, other_port: u16) -> Result<(Serve
     Ok((server, port))
 }
 
-/// A server that listens for others at this port. The test servers have no certificates that others trust.
+/// Configures an s2s listener on `port`. Valid certificates are not required, since test servers have none.
 pub(crate) fn configured(routes: &str, port: u16) -> Result<Home> {
     Ok(Home::new()?
         .with("HEARTH_S2S__LISTEN", &format!("127.0.0.1:{port}"))
@@ -31,22 +30,22 @@ pub(crate) fn configured(routes: &str, port: u16) -> Result<Home> {
         .with("HEARTH_PROPERTIES__S2S__CERTIFICATES_REQUIRED", "false"))
 }
 
-/// Logs in and becomes available.
+/// Logs in and sends initial presence.
 pub(crate) async fn online(connect: Connect, bare: &str) -> Client {
     let jid: Jid = bare.parse().unwrap();
     let unbound = connect.log_in(&jid, PASSWORD).await.unwrap();
     let mut client = unbound.bind("sofa").await.unwrap();
-    // Only clients that asked for the roster hear of subscriptions (RFC 6121 §3.1.6).
+    // Only clients that have requested the roster receive subscription notifications (RFC 6121 §3.1.6).
     client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
     client.send("<presence/>").await;
-    // The server answers in order. After this, it knows the presence.
+    // Stanzas are processed in order, so the pong confirms that the presence has been handled.
     client
         .ask("get", Some(jid.domain()), "<ping xmlns='urn:xmpp:ping'/>")
         .await;
     client
 }
 
-/// They send each other messages, and Juliet sees Romeo come and go.
+/// Exchanges messages in both directions, then checks that Juliet can subscribe to Romeo and see him go offline.
 pub(crate) async fn meet(juliet: &mut Client, mut romeo: Client) {
     for _ in 0..2 {
         expect_message(juliet, &mut romeo, "Art thou not Romeo?").await;
@@ -70,7 +69,7 @@ async fn expect_message(from: &mut Client, to: &mut Client, text: &str) {
         "<message to='{recipient}' type='chat' id='m'><body>{text}</body></message>"
     ))
     .await;
-    // Rooms send messages, too.
+    // Skip messages from rooms.
     let is_chat = |it: &Element| it.name == "message" && it.get("type") == Some("chat");
     let message = to.receive(is_chat).await;
     assert_eq!(message.get("from"), Some(from.jid.as_str()), "{}", message.to_xml());
@@ -81,7 +80,7 @@ fn is_presence(element: &Element, kind: &str, from: &str) -> bool {
     element.name == "presence" && element.get("type").unwrap_or_default() == kind && element.get("from") == Some(from)
 }
 
-/// Romeo enters a room that Juliet owns, says something, and sees it.
+/// Has Romeo join a room owned by Juliet, send a message and receive its reflection.
 pub(crate) async fn visit_room(server: &Server, romeo: &mut Client) -> Result<()> {
     let room = format!("garden@conference.{DOMAIN}");
     let owner = format!("juliet@{DOMAIN}");

@@ -1,4 +1,4 @@
-//! Prosody, from Debian's package.
+//! Runs Debian's Prosody package as a federation partner.
 
 use std::{
     fs,
@@ -21,14 +21,13 @@ use transport::CertificateFolder;
 
 use crate::people::{PASSWORD, POLL_INTERVAL, meet, online, start_server, visit_room};
 
-/// Domain of Prosody.
+/// Prosody's domain.
 pub(crate) const VERONA: &str = "verona.test";
-/// Timeout for the start.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Lines of its log in errors.
+/// Number of log lines to include in errors.
 const LOG_LINES: usize = 60;
 
-/// Prosody asks DNS for the addresses of other servers. This plugin gives it one address for all of them.
+/// A Prosody module that bypasses DNS and resolves every remote domain to Hearth's s2s port.
 const ROUTES: &str = r#"
 module:set_global();
 local is_new, service = pcall(require, "prosody.net.resolvers.service");
@@ -43,7 +42,7 @@ service.new = function (_, name, conn_type, extra)
 end
 "#;
 
-/// A push service (XEP-0357) that sends Romeo the text of each notification.
+/// A push service (XEP-0357) that forwards each notification's body to Romeo.
 const PUSH: &str = r#"
 local st = require "util.stanza";
 module:hook("iq-set/host/http://jabber.org/protocol/pubsub:pubsub", function (event)
@@ -63,7 +62,8 @@ pub(crate) struct Prosody {
 }
 
 impl Prosody {
-    /// Starts it with an account for Romeo. `port` is that of the other server, `own_port` is for its connections.
+    /// Starts Prosody with an account for Romeo. It connects to Hearth on `port` and accepts s2s connections on
+    /// `own_port`.
     pub(crate) async fn start(port: u16, own_port: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("prosody.").tempdir()?;
         let path = directory.path();
@@ -81,7 +81,7 @@ impl Prosody {
         let mut command = Command::new("prosody");
         command.arg("-F").arg("--config").arg(&file);
         let process = block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))
-            .context("Debian's package prosody is needed: `cargo xtask test --full` installs it")?;
+            .context("failed to start prosody; run `cargo xtask test --full` to install the Debian package")?;
         let prosody = Self {
             directory,
             clients,
@@ -91,7 +91,7 @@ impl Prosody {
         while Wire::plain(prosody.clients).await.is_err() {
             ensure!(
                 began.elapsed() < START_TIMEOUT,
-                "Prosody does not listen:\n{}",
+                "Prosody is not listening:\n{}",
                 prosody.log()
             );
             sleep(POLL_INTERVAL).await;
@@ -155,5 +155,5 @@ async fn people_here_and_at_prosody_meet() -> Result<()> {
     };
     story
         .await
-        .with_context(|| format!("log of Prosody:\n{}", prosody.log()))
+        .with_context(|| format!("Prosody log:\n{}", prosody.log()))
 }

@@ -1,6 +1,7 @@
-//! Samba's Active Directory, from Debian's packages, with only its LDAP service. It needs root.
+//! Runs Debian's Samba as an Active Directory domain controller with only LDAP enabled. Requires root.
 //!
-//! All entries are in `CN=Users`. The people `p0`, `p1`, … have no password. Up to 5,000 of them are in the group `many`.
+//! All entries live under `CN=Users`. The generated users `p0`, `p1`, … have no password, and the first 5,000 belong to
+//! the `many` group.
 
 use std::{
     fs,
@@ -23,21 +24,20 @@ use crate::{
     people::POLL_INTERVAL,
 };
 
-/// Root of the domain.
 const BASE_DN: &str = "DC=example,DC=org";
-/// The account that searches: an ordinary user.
+/// The bind account, which is an unprivileged user.
 const BIND_DN: &str = "CN=reader,CN=Users,DC=example,DC=org";
 
-/// Samba cannot use another port, so each server gets its own loopback address.
+/// Samba's LDAP port is fixed, so each instance gets its own loopback address.
 const PORT: u16 = 389;
-/// Timeout for creating the domain. Allows for 20,000 people.
+/// Timeout for provisioning the domain, sufficient for 20,000 users.
 const PROVISION_TIMEOUT: Duration = Duration::from_secs(900);
-/// Timeout for the start, and for one change.
+/// Timeout for startup and for each modification.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Lines of its log in errors.
+/// Number of log lines to include in errors.
 const LOG_LINES: usize = 40;
 
-/// Creates the domain. Unlike `samba-tool`, it sets no file ACLs, and adds all people in one transaction.
+/// Provisioning script. Unlike `samba-tool`, it skips file ACLs and adds all users in one transaction.
 const PROVISION: &str = r#"
 import json, logging, sys
 from samba.auth import system_session
@@ -77,14 +77,14 @@ database.transaction_commit()
 
 /// A domain controller. Changes go straight to its database, so they also work while it is stopped.
 pub(crate) struct Samba {
-    /// First, so that it ends before its files are removed.
+    /// Declared first so that the process is killed before its files are removed.
     process: Option<Guarded>,
     directory: TempDir,
     address: Ipv4Addr,
 }
 
 impl Samba {
-    /// Creates the domain with this number of further people, and starts the server.
+    /// Provisions the domain with the given number of generated users and starts the server.
     pub(crate) async fn start(people: usize) -> Result<Self> {
         let mut samba = Self {
             process: None,
@@ -101,19 +101,19 @@ impl Samba {
             .arg(READER_PASSWORD);
         provision.arg(serde_json::to_string(&PEOPLE)?).arg(SECRET);
         block_in_place(|| child::run(&mut provision, PROVISION))
-            .context("Debian's packages of Samba are needed: `cargo xtask test --full` installs them")?;
+            .context("failed to provision Samba; run `cargo xtask test --full` to install the Debian packages")?;
         samba.restart().await?;
         Ok(samba)
     }
 
-    /// Changes the entry of a person. `change` is LDIF.
+    /// Applies an LDIF change to a user's entry.
     fn modify(&self, name: &str, change: &str) -> Result<()> {
         let mut command = child::bounded("ldbmodify", COMMAND_TIMEOUT);
         command.arg("--configfile").arg(self.file("smb.conf"));
         command.arg("-H").arg(self.file("private/sam.ldb"));
         let ldif = format!("dn: CN={name},CN=Users,{BASE_DN}\n{change}\n");
         let printed = block_in_place(|| child::run(&mut command, &ldif))?;
-        // The command skips a malformed record without an error.
+        // `ldbmodify` silently skips malformed records.
         ensure!(printed.contains("Modified 1 "), "malformed LDIF:\n{ldif}");
         Ok(())
     }
@@ -124,7 +124,7 @@ impl Samba {
 }
 
 impl Directory for Samba {
-    /// The account of the DNS server, and the account that searches. `Administrator` is a reserved name.
+    /// The DNS service account and the bind account. `Administrator` is not counted because the name is reserved.
     const OTHER_PEOPLE: usize = 2;
     const GROUPS_OF_ANN: &[(&str, &str)] = &[];
     const DISABLED: (&str, &str) = ("userAccountControl", "514");
@@ -157,7 +157,7 @@ impl Directory for Samba {
         self.stop();
         let log = self.file("log");
         let mut command = Command::new(testenv::programs::find("samba")?);
-        // A single process leaves nothing behind when it is killed.
+        // Single-process mode leaves no orphans when killed.
         command.args(["--foreground", "--no-process-group", "--debug-stdout", "--model=single"]);
         command.arg("--configfile").arg(self.file("smb.conf"));
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))?;
@@ -165,7 +165,7 @@ impl Directory for Samba {
         while TcpStream::connect((self.address, PORT)).is_err() {
             ensure!(
                 process.wait_for_output(Duration::ZERO) && began.elapsed() < COMMAND_TIMEOUT,
-                "Samba does not listen:\n{}",
+                "Samba is not listening:\n{}",
                 child::last_lines(&log, LOG_LINES)
             );
             sleep(POLL_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! The self-test of a real server: it finds what is in its way, and leaves no trace. `calls` has the test with a relay.
+//! Checks that the self-test detects real deployment problems and leaves nothing behind. See `calls` for the TURN
+//! steps.
 
 use std::{
     net::SocketAddr,
@@ -70,7 +71,7 @@ fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()
     })
 }
 
-/// The proxy has a certificate that the server trusts, as an attacker has who can answer the challenges of an authority.
+/// The proxy presents a trusted certificate, like an attacker who can pass a CA's domain validation.
 #[test]
 fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> {
     in_own_network(|| {
@@ -106,7 +107,7 @@ fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> 
         assert_eq!(outcomes(&test), "PPPPPPPSS", "{test:#?}");
 
         let overheard = proxy.overheard.lock().unwrap().clone();
-        let (login, _) = overheard.split_once("</response>").context("no login was overheard")?;
+        let (login, _) = overheard.split_once("</response>").context("no login was captured")?;
         let answer = runtime.block_on(async {
             let mut io = proxy.connect().await?;
             io.write_all(format!("{login}</response></stream:stream>").as_bytes())
@@ -142,11 +143,11 @@ fn a_machine_that_cannot_reach_its_public_address_is_told_about_nat() -> Result<
     })
 }
 
-/// Runs the self-test, and checks the exit status against its result.
+/// Runs the self-test and checks that the exit status matches the result.
 pub(crate) fn self_test(server: &Server) -> Result<SelfTest> {
     let printed = server.home().hearth(&["self-test", "--json"], "");
     let has_failed = printed.is_err();
-    // The output of a command that has failed is a part of the error.
+    // A failed command's output is embedded in the error message.
     let printed = printed.unwrap_or_else(|error| error.to_string());
     let json = printed
         .find("{\n")
@@ -157,7 +158,7 @@ pub(crate) fn self_test(server: &Server) -> Result<SelfTest> {
     Ok(test)
 }
 
-/// The first letter of the outcome of each step.
+/// Summarizes the steps with one character each: `P` for passed, `F` for failed and `S` for skipped.
 pub(crate) fn outcomes(test: &SelfTest) -> String {
     let steps = test.hosts.iter().flat_map(|host| &host.steps);
     steps
@@ -170,7 +171,8 @@ fn failed(test: &SelfTest) -> &SelfTestStep {
     steps.find(|step| step.has_failed()).unwrap()
 }
 
-/// Repeats the self-test until it fails, or until it passes. A change takes effect a little later.
+/// Reruns the self-test until it fails or passes, as given by `is_failure`, since property changes apply
+/// asynchronously.
 fn until_failure(server: &Server, is_failure: bool) -> Result<SelfTest> {
     until(|| {
         let test = self_test(server)?;
@@ -183,11 +185,11 @@ fn shell(script: &str) -> Result<String> {
     child::run(Command::new("sh").args(["-ec", script]), "")
 }
 
-/// Ends STARTTLS with its own certificate, and passes the stream on.
+/// A man-in-the-middle proxy that terminates STARTTLS with its own certificate and forwards the stream.
 struct Proxy {
     tls: TlsServer,
     server: SocketAddr,
-    /// All that clients have sent inside TLS.
+    /// Decrypted client-to-server traffic.
     overheard: Mutex<String>,
 }
 
@@ -215,7 +217,7 @@ impl Proxy {
                 read = client.read_buf(&mut up) => read?,
                 read = server.read_buf(&mut down) => read?,
             };
-            ensure!(count > 0, "the connection has ended");
+            ensure!(count > 0, "connection closed");
             self.overheard.lock().unwrap().push_str(&String::from_utf8_lossy(&up));
             for (io, bytes) in [(&mut server, up), (&mut client, down)] {
                 io.write_all(&bytes).await?;
@@ -242,7 +244,7 @@ impl Proxy {
 async fn read_until(io: &mut (impl AsyncRead + Unpin), text: &str) -> Result<String> {
     let mut bytes = Vec::with_capacity(4096);
     while !String::from_utf8_lossy(&bytes).contains(text) {
-        ensure!(io.read_buf(&mut bytes).await? > 0, "the connection has ended");
+        ensure!(io.read_buf(&mut bytes).await? > 0, "connection closed");
     }
     Ok(String::from_utf8(bytes)?)
 }

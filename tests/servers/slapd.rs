@@ -1,4 +1,4 @@
-//! OpenLDAP's server, from Debian's package. It has its default limit: a search returns 500 entries at most.
+//! Runs Debian's OpenLDAP server with its default size limit of 500 entries per search.
 
 use std::{
     collections::HashSet,
@@ -22,14 +22,14 @@ use crate::{
     people::POLL_INTERVAL,
 };
 
-/// Timeout for the start, and for adding the entries.
+/// Timeout for startup and for loading the entries.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Lines of its log in errors.
+/// Number of log lines to include in errors.
 const LOG_LINES: usize = 40;
 
 const PEOPLE_DN: &str = "ou=people,dc=example,dc=org";
 
-/// The DN of Mary is written in two ways.
+/// Fixed entries. Mary's DN deliberately appears with two different escapes.
 const ENTRIES: &str = r"dn: dc=example,dc=org
 objectClass: domain
 dc: example
@@ -75,16 +75,16 @@ objectClass: simpleSecurityObject
 cn: reader
 ";
 
-/// A server, with its entries.
+/// A `slapd` process and its database.
 pub(crate) struct Slapd {
-    /// First, so that it ends before its files are removed.
+    /// Declared first so that the process is killed before its files are removed.
     process: Option<Guarded>,
     directory: TempDir,
     pub(crate) url: String,
 }
 
 impl Slapd {
-    /// Starts a server that has this number of further people: `p0`, `p1`, …
+    /// Starts a server with the given number of generated users, named `p0`, `p1`, …
     pub(crate) async fn start(people: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("slapd.").tempdir()?;
         let path = directory.path();
@@ -98,7 +98,7 @@ impl Slapd {
         let mut add = child::bounded(testenv::programs::find("slapadd")?, START_TIMEOUT);
         add.arg("-q").arg("-f").arg(&file).arg("-l").arg(&ldif);
         block_in_place(|| child::run(&mut add, ""))
-            .context("Debian's package slapd is needed: `cargo xtask test --full` installs it")?;
+            .context("failed to run slapadd; run `cargo xtask test --full` to install Debian's slapd package")?;
         let mut slapd = Self {
             process: None,
             directory,
@@ -119,7 +119,7 @@ impl Slapd {
 }
 
 impl Directory for Slapd {
-    /// Mary.
+    /// Mary, who is defined in `ENTRIES`.
     const OTHER_PEOPLE: usize = 1;
     const GROUPS_OF_ANN: &[(&str, &str)] = &[("unique", "mary"), ("posix", r"jo\20anne")];
     const DISABLED: (&str, &str) = ("shadowExpire", "1");
@@ -157,7 +157,7 @@ impl Directory for Slapd {
     async fn restart(&mut self) -> Result<()> {
         let (path, began) = (self.directory.path(), Instant::now());
         let mut command = Command::new(testenv::programs::find("slapd")?);
-        // With a debug level, it stays in the foreground.
+        // `-d` keeps slapd in the foreground.
         command
             .arg("-f")
             .arg(path.join("slapd.conf"))
@@ -165,7 +165,7 @@ impl Directory for Slapd {
         self.process = Some(block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))?);
         while self.as_administrator().await.is_err() {
             let log = child::last_lines(&path.join("log"), LOG_LINES);
-            ensure!(began.elapsed() < START_TIMEOUT, "slapd does not listen:\n{log}");
+            ensure!(began.elapsed() < START_TIMEOUT, "slapd is not listening:\n{log}");
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

@@ -1,8 +1,10 @@
-//! Juliet's phone sleeps in a room here and in two at Prosody, while her desktop is online and its server is drained,
-//! restarted and killed. Prosody is also her push service, and tells Romeo of each notification.
+//! A hibernating session must survive its node being drained, restarted and killed.
 //!
-//! Other sessions end after a second without a connection, so each step takes as long as hours do. `HEARTH_SLEEP_STATES`
-//! is the number of chat states in each step (500).
+//! Juliet's phone hibernates in one local room and two Prosody rooms while her desktop stays online. Prosody also acts
+//! as her push service and forwards each notification to Romeo, where the test can observe it.
+//!
+//! The resumption timeout is one second, so each step is equivalent to hours offline. `HEARTH_SLEEP_STATES` sets the
+//! number of chat states per step (default 500).
 
 use std::{
     collections::HashSet,
@@ -29,21 +31,21 @@ use crate::{
     prosody::{Prosody, VERONA},
 };
 
-/// Chat states that Romeo sends before he reads their echoes.
+/// Number of chat states Romeo sends before reading their reflections.
 const STATES_AT_ONCE: usize = 100;
 
-/// Those who are awake, and what they have written.
+/// The connected clients and the messages they have sent.
 struct Story {
-    /// At Prosody.
+    /// Connected to Prosody.
     romeo: Client,
-    /// Here, like the desktop.
+    /// Connected to Hearth, as is `desktop`.
     nurse: Client,
     desktop: Client,
     local: String,
     archived: String,
     unarchived: String,
     written: Vec<String>,
-    /// Texts that may wake the phone once more.
+    /// Message bodies for which one duplicate push notification is allowed.
     may_repeat: HashSet<String>,
     slowest: Duration,
     _prosody: Prosody,
@@ -52,7 +54,7 @@ struct Story {
 fn configured(home: Home, prosody_port: u16) -> Home {
     federating(home, prosody_port)
         .with("HEARTH_PROPERTIES__SM__RESUME_SECS", "1")
-        // The text shows which message has caused a notification.
+        // Include the body so that each notification can be matched to its message.
         .with("HEARTH_PROPERTIES__PUSH__MESSAGE_TEXT", "full")
 }
 
@@ -72,7 +74,7 @@ fn is_from(element: &Element, sender: &str) -> bool {
     element.get("from").is_some_and(|from| from.starts_with(sender))
 }
 
-/// Enters a room, and returns the messages of its history.
+/// Joins a room and returns its history.
 async fn enter(client: &mut Client, room: &str) -> Vec<Element> {
     client
         .send(join(&format!("{room}/{}", client.jid.local().unwrap())))
@@ -88,7 +90,7 @@ async fn enter(client: &mut Client, room: &str) -> Vec<Element> {
 }
 
 impl Story {
-    /// The phone falls asleep at `server`. The others are at `awake_at`.
+    /// Hibernates the phone on `server` and connects the other local clients to `awake_at`.
     async fn begin(server: &Server, awake_at: &Server, prosody: Prosody) -> Result<(Self, Lost)> {
         for name in ["juliet", "nurse"] {
             block_in_place(|| server.home().add_account(name, PASSWORD))?;
@@ -129,7 +131,7 @@ impl Story {
         Ok((story, phone.cut()))
     }
 
-    /// The nurse and the desktop log in again. The desktop sees that the phone is online.
+    /// Reconnects the nurse and the desktop, and checks that the phone still appears online.
     async fn return_to(&mut self, server: &Server) {
         self.nurse = online(connect(server), &format!("nurse@{DOMAIN}")).await;
         self.desktop = online(connect(server), juliet().as_str()).await;
@@ -140,7 +142,7 @@ impl Story {
         enter(&mut self.desktop, &self.local).await;
     }
 
-    /// Writes to a room or to Juliet, and waits for the room's echo.
+    /// Sends a message to a room or to Juliet and returns its body. For a room, waits for the reflection.
     async fn write(&mut self, to: &str, when: &str) -> String {
         let text = format!("{when}, to {to}");
         let (kind, author) = match to {
@@ -162,7 +164,7 @@ impl Story {
         text
     }
 
-    /// Asserts that the next notification is for this text.
+    /// Asserts that the next push notification is for `text`, skipping allowed duplicates.
     async fn expect_push(&mut self, text: &str) {
         loop {
             let notification = self.romeo.receive(|it| is_from(it, &format!("push.{VERONA}"))).await;
@@ -173,12 +175,13 @@ impl Story {
         }
     }
 
-    /// Notes that a server is killed. It may not have stored yet that it has woken the phone for the last step.
+    /// Allows duplicates of the last step's notifications, since a killed node may not have recorded sending them.
     fn note_crash(&mut self) {
         self.may_repeat = self.written.iter().rev().take(4).cloned().collect();
     }
 
-    /// People type, and write in each room and to Juliet. Each message wakes the phone, and nothing else does.
+    /// Sends chat states, then a message to each room and to Juliet. Each message must trigger a push, and nothing else
+    /// may.
     async fn step(&mut self, when: &str) {
         let typing = |room| {
             format!(
@@ -202,12 +205,12 @@ impl Story {
             self.expect_push(&text).await;
             self.slowest = self.slowest.max(began.elapsed());
         }
-        // The nurse gets no acknowledgements. Her message is safe from a crash once the archive has it.
+        // The nurse gets no acks, so query the archive to make sure that her message is durable before any crash.
         let query = format!("<query xmlns='{}'/>", ns::MAM);
         self.desktop.ask("set", None, &query).await;
     }
 
-    /// Asserts that nobody in the room here has seen Juliet leave.
+    /// Asserts that the local room never reported Juliet as having left.
     async fn expect_still_in_room(&mut self) {
         let occupant = format!("{}/juliet", self.local);
         let received = self.nurse.all().await;
@@ -217,7 +220,7 @@ impl Story {
         assert!(left.is_none(), "{left:?}");
     }
 
-    /// The phone cannot resume its stream, and logs in anew. It finds each message once.
+    /// Wakes the phone, which fails to resume, binds a new session and must then find every message exactly once.
     async fn wake(self, server: &Server, lost: Lost) {
         let mut unbound = connect(server).log_in(&juliet(), PASSWORD).await.unwrap();
         let failed = lost.ask_on(&mut unbound.wire).await;
@@ -227,7 +230,7 @@ impl Story {
         );
         let mut phone = unbound.bind("phone").await.unwrap();
         phone.available().await;
-        // Like a real client, it takes the history only of the room without an archive.
+        // Like a real client, rely on join history only for the room that has no archive.
         let mut found = enter(&mut phone, &self.unarchived).await;
         for archive in [None, Some(&self.local), Some(&self.archived)] {
             if let Some(room) = archive {
@@ -270,7 +273,7 @@ async fn a_phone_sleeps_while_the_only_server_is_restarted_and_killed() -> Resul
     story.return_to(&server).await;
     story.step("after the restart").await;
 
-    // Prosody removes the occupant, or writes the message into the dead connection.
+    // Prosody will either remove the occupant or write the message to the dead connection.
     story.note_crash();
     let home = server.kill();
     let room = story.unarchived.clone();

@@ -1,4 +1,4 @@
-//! RFC 6120 §7: resource binding, and conflicts between two clients that want the same resource.
+//! RFC 6120 §7: resource binding and resource conflicts.
 
 use protocol::{Jid, StreamCondition, StreamError, ns};
 use router::ConflictPolicy;
@@ -9,10 +9,10 @@ use testkit::{
     sm_client::{Lost, SmClient, bodies, condition, make_contacts},
 };
 
-/// Logs in and binds. Returns the error condition if the server refuses.
+/// Logs in and binds, returning the error condition if the bind is rejected.
 async fn bind(server: &Server, account: &Jid, resource: &str) -> Result<Client, String> {
     let login = Connect::StartTls(server.starttls).log_in(account, PASSWORD);
-    let unbound = login.await.expect("the password is right");
+    let unbound = login.await.expect("login should succeed");
     unbound.bind(resource).await.map_err(|refusal| {
         let error = refusal.find("error", ns::CLIENT).expect("a stanza error");
         condition(error).to_owned()
@@ -32,10 +32,10 @@ async fn policy_kick_displaces_the_client_that_has_the_resource() {
     let mut juliet = server.user("juliet").await;
     make_contacts(&server, &mut romeo, &mut juliet).await;
     let account = juliet.jid.to_bare();
-    let mut newcomer = bind(&server, &account, "sofa").await.expect("the policy lets it bind");
+    let mut newcomer = bind(&server, &account, "sofa").await.expect("the kick policy should allow the bind");
     assert_eq!(juliet.end().await.as_ref().map(condition), Some("conflict"));
     newcomer.available().await;
-    // The old session's end must not look like the new one's: its unavailable presence comes first.
+    // The old session's unavailable presence must come first, or the new session would appear offline.
     let seen: Vec<_> = romeo.all().await;
     let types: Vec<_> = seen
         .iter()
@@ -50,7 +50,7 @@ async fn policy_kick_displaces_the_client_that_has_the_resource() {
 }
 
 #[tokio::test]
-async fn policy_refuse_refuses_the_new_client() {
+async fn reject_policy_keeps_existing_session() {
     let server = with_policy(ConflictPolicy::Refuse).await;
     let mut juliet = server.user("juliet").await;
     let account = juliet.jid.to_bare();
@@ -63,7 +63,7 @@ async fn policy_refuse_refuses_the_new_client() {
 }
 
 #[tokio::test]
-async fn policy_kick_after_displaces_the_old_client_after_some_attempts() {
+async fn kick_after_policy_displaces_session_after_repeated_attempts() {
     let server = with_policy(ConflictPolicy::KickAfter(2)).await;
     let mut juliet = server.user("juliet").await;
     let account = juliet.jid.to_bare();
@@ -76,12 +76,12 @@ async fn policy_kick_after_displaces_the_old_client_after_some_attempts() {
 }
 
 #[tokio::test]
-async fn a_refused_client_may_bind_another_resource_on_the_same_stream() {
+async fn client_can_bind_another_resource_after_conflict() {
     let server = with_policy(ConflictPolicy::Refuse).await;
     let juliet = server.user("juliet").await;
     let account = juliet.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-    let mut wire = login.await.expect("the password is right").wire;
+    let mut wire = login.await.expect("login should succeed").wire;
     for (resource, expected) in [("sofa", "error"), ("balcony", "result")] {
         wire.send(format!(
             "<iq type='set' id='b'><bind xmlns='{}'><resource>{resource}</resource></bind></iq>",
@@ -92,7 +92,7 @@ async fn a_refused_client_may_bind_another_resource_on_the_same_stream() {
     }
 }
 
-/// A thief of a password must lose access with it, even if his stream has no resource yet.
+/// Revoking a stolen password must also cut off streams that have authenticated but not yet bound.
 #[tokio::test]
 async fn a_login_is_valid_until_the_account_changes() {
     let server = Server::start().await;
@@ -100,7 +100,7 @@ async fn a_login_is_valid_until_the_account_changes() {
     for change in ["password", "lock", "deletion"] {
         let account = server.account("juliet").await;
         let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-        let mut wire = login.await.expect("the password is right").wire;
+        let mut wire = login.await.expect("login should succeed").wire;
         let id = id(&server, &account).await;
         let is_done = match change {
             "password" => server.authenticator.change_password(id, "another one").await.is_ok(),
@@ -123,11 +123,11 @@ async fn a_login_before_a_password_change_resumes_no_stream() {
     let lost = SmClient::user(&server, "juliet").await.cut();
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-    let mut wire = login.await.expect("the password is right").wire;
+    let mut wire = login.await.expect("login should succeed").wire;
     let changed = server
         .authenticator
         .change_password(id(&server, &account).await, "another one");
-    changed.await.expect("the password is a good one");
+    changed.await.expect("password change should succeed");
     let error = lost.ask_on(&mut wire).await;
     assert!(error.is("error", ns::STREAM), "{}", error.to_xml());
     assert_eq!(condition(&error), "not-authorized");
@@ -138,7 +138,7 @@ async fn streams_without_a_resource_are_closed_with_the_sessions_of_their_accoun
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-    let mut wire = login.await.expect("the password is right").wire;
+    let mut wire = login.await.expect("login should succeed").wire;
     let reason = StreamError::new(StreamCondition::Reset);
     assert_eq!(server.router.access().close_sessions(&account, &reason, None), 0);
     let error = wire.element().await;
@@ -147,7 +147,7 @@ async fn streams_without_a_resource_are_closed_with_the_sessions_of_their_accoun
 
 async fn id(server: &Server, account: &Jid) -> AccountId {
     let found = server.router.accounts().find(account).await;
-    found.expect("the database works").expect("the account exists").id
+    found.expect("query should succeed").expect("account should exist").id
 }
 
 #[tokio::test]
@@ -197,15 +197,15 @@ async fn a_login_above_the_limit_replaces_the_session_that_lost_its_connection_f
     assert_eq!(
         bind(&server, &account, "another").await.err().as_deref(),
         Some("resource-constraint"),
-        "all have a connection"
+        "connected sessions must not be evicted"
     );
 }
 
-/// A client that has lost its connection, as the server has noticed.
+/// Creates a resumable session, drops its connection and waits for the server to notice.
 async fn suspended(server: &Server, account: &Jid, resource: &str) -> Lost {
     let lost = SmClient::enable(server.client(account, resource).await).await.cut();
     let session = server.router.directory().find(&lost.jid);
-    let session = session.expect("the stream can be resumed");
+    let session = session.expect("stream should be resumable");
     testkit::wait::until(|| !session.stats.is_connected()).await;
     lost
 }
@@ -219,7 +219,7 @@ async fn a_client_without_a_resource_name_gets_a_random_one() {
         let client = bind(&server, &account, "")
             .await
             .expect("the server assigns a resource");
-        let resource = client.jid.resource().expect("it is bound").to_owned();
+        let resource = client.jid.resource().expect("bound JID should have a resource").to_owned();
         assert!(resource.len() >= 16 && !seen.contains(&resource), "{resource}");
         seen.push(resource);
     }
@@ -237,7 +237,7 @@ async fn resources_are_kept_exactly_as_clients_name_them() {
     assert_eq!(
         refused.err().as_deref(),
         Some("bad-request"),
-        "1023 bytes are the maximum"
+        "resources are limited to 1023 bytes"
     );
 }
 
@@ -246,13 +246,13 @@ async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_
     let server = Server::start().await;
     let account = server.account("juliet").await;
     for (resource, is_delivered) in [("", true), ("phone", false)] {
-        let mut juliet = bind(&server, &account, resource).await.expect("the resource is free");
+        let mut juliet = bind(&server, &account, resource).await.expect("bind should succeed");
         let head = format!(
             "type='get' id='q' from='tybalt@elsewhere.example/x' to='{}'",
             juliet.jid
         );
         let request = format!("<iq {head}><query xmlns='urn:x'/></iq>");
-        let request = protocol::Stanza::parse(request.as_bytes()).expect("it is valid");
+        let request = protocol::Stanza::parse(request.as_bytes()).expect("stanza should parse");
         server.router.route(request).await;
         let received = juliet.all().await;
         assert_eq!(
@@ -264,7 +264,7 @@ async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_
 }
 
 testkit::across_nodes![
-    a_refused_client_may_bind_another_resource_on_the_same_stream,
-    policy_kick_after_displaces_the_old_client_after_some_attempts,
-    policy_refuse_refuses_the_new_client
+    client_can_bind_another_resource_after_conflict,
+    kick_after_policy_displaces_session_after_repeated_attempts,
+    reject_policy_keeps_existing_session
 ];

@@ -1,11 +1,11 @@
-//! XEP-0198: acknowledgements of messages that bounce.
+//! XEP-0198: acks for messages that bounce.
 
 use testkit::{
     server::{HOST, Server},
     sm_client::SmClient,
 };
 
-/// One message that the router rejects, and one that the stream rejects as malformed.
+/// Returns one message that the router rejects and one that the stream rejects as malformed.
 fn rejected_messages() -> [String; 2] {
     [HOST, "@"].map(|to| format!("<message type='chat' id='m' to='{to}'><body>1</body></message>"))
 }

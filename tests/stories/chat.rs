@@ -1,10 +1,10 @@
-//! RFC 6121 §5: messages between users who are online.
+//! RFC 6121 §5: messages between online users.
 
 use protocol::ns;
 use testkit::server::Server;
 
 #[tokio::test]
-async fn a_message_reaches_the_other_user() {
+async fn message_reaches_recipient() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -22,14 +22,14 @@ async fn a_message_reaches_the_other_user() {
         assert_eq!(
             message.get("from"),
             Some(romeo.jid.as_str()),
-            "the server adds the sender's address"
+            "the server stamps the sender's JID"
         );
         assert_eq!(message.find("body", ns::CLIENT).expect("a body").own_text(), text);
     }
 }
 
 #[tokio::test]
-async fn messages_arrive_in_the_order_in_which_they_were_sent() {
+async fn messages_arrive_in_order() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -52,6 +52,6 @@ async fn messages_arrive_in_the_order_in_which_they_were_sent() {
 }
 
 testkit::across_nodes![
-    a_message_reaches_the_other_user,
-    messages_arrive_in_the_order_in_which_they_were_sent
+    message_reaches_recipient,
+    messages_arrive_in_order
 ];

@@ -8,7 +8,7 @@ use testkit::{
     sm_client::{SmClient, body, make_contacts},
 };
 
-/// Two contacts. Juliet's client counts stanzas, so that a test can assert that nothing was sent.
+/// Sets up two mutual contacts. Juliet's client counts stanzas so that tests can assert that none arrived.
 async fn contacts(server: &Server) -> (Client, SmClient) {
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -16,8 +16,8 @@ async fn contacts(server: &Server) -> (Client, SmClient) {
     (romeo, SmClient::enable(juliet).await)
 }
 
-async fn send_shows(romeo: &mut Client, send_shows: &[&str]) {
-    for show in send_shows {
+async fn send_shows(romeo: &mut Client, shows: &[&str]) {
+for show in shows {
         romeo.send(format!("<presence><show>{show}</show></presence>")).await;
     }
     romeo.all().await;
@@ -26,12 +26,12 @@ async fn send_shows(romeo: &mut Client, send_shows: &[&str]) {
 fn show(presence: &protocol::Element) -> String {
     let show = presence
         .find("show", ns::CLIENT)
-        .expect("these presences have a <show/>");
+        .expect("presence should have a <show/>");
     show.own_text()
 }
 
 #[tokio::test]
-async fn an_inactive_client_gets_only_the_latest_presence_once_it_is_active() {
+async fn inactive_client_gets_only_latest_presence_on_activation() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
@@ -47,12 +47,12 @@ async fn an_inactive_client_gets_only_the_latest_presence_once_it_is_active() {
     assert_eq!(
         show(&juliet.stanza().await),
         "chat",
-        "the client is active, so presence is sent at once"
+        "an active client gets presence immediately"
     );
 }
 
 #[tokio::test]
-async fn a_message_is_sent_at_once_together_with_delayed_presence() {
+async fn message_flushes_deferred_presence() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
@@ -66,7 +66,7 @@ async fn a_message_is_sent_at_once_together_with_delayed_presence() {
             ns::CHAT_STATES
         ))
         .await;
-    assert_eq!(show(&juliet.stanza().await), "away", "the delayed presence comes first");
+    assert_eq!(show(&juliet.stanza().await), "away", "deferred presence comes first");
     assert_eq!(
         body(&juliet.stanza().await),
         Some(1),
@@ -75,7 +75,7 @@ async fn a_message_is_sent_at_once_together_with_delayed_presence() {
 }
 
 #[tokio::test]
-async fn a_client_is_active_after_a_resumption() {
+async fn client_is_active_after_resumption() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
@@ -85,15 +85,15 @@ async fn a_client_is_active_after_a_resumption() {
     assert_eq!(
         show(&juliet.stanza().await),
         "away",
-        "the delayed presence comes at once"
+        "resumption flushes deferred presence"
     );
     send_shows(&mut romeo, &["dnd"]).await;
-    assert_eq!(show(&juliet.stanza().await), "dnd", "no more presence is delayed");
+    assert_eq!(show(&juliet.stanza().await), "dnd", "presence is no longer deferred");
     assert_eq!(juliet.all().await, []);
 }
 
 #[tokio::test]
-async fn the_latest_presence_comes_last_after_a_resumption() {
+async fn latest_presence_wins_after_resumption() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
@@ -106,8 +106,8 @@ async fn the_latest_presence_comes_last_after_a_resumption() {
 }
 
 testkit::across_nodes![
-    a_client_is_active_after_a_resumption,
-    a_message_is_sent_at_once_together_with_delayed_presence,
-    an_inactive_client_gets_only_the_latest_presence_once_it_is_active,
-    the_latest_presence_comes_last_after_a_resumption
+    client_is_active_after_resumption,
+    message_flushes_deferred_presence,
+    inactive_client_gets_only_latest_presence_on_activation,
+    latest_presence_wins_after_resumption
 ];

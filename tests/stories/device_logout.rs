@@ -1,4 +1,4 @@
-//! Logging a device out ends everything that its FAST token (XEP-0484) has opened.
+//! Logging out a device revokes every stream that authenticated with its FAST token (XEP-0484).
 
 use anyhow::{Context as _, Result, ensure};
 use protocol::{
@@ -73,7 +73,7 @@ async fn token_fetched_without_binding_is_listed_and_revocable() -> Result<()> {
 async fn client_id_of_a_device_password_gets_no_token() -> Result<()> {
     let fixture = Fixture::new().await?;
     let token = request_token(&fixture.server, &fixture.account, "~device-0123456789").await?;
-    ensure!(token.is_none(), "the sessions of this token would belong to no device");
+    ensure!(token.is_none(), "sessions using this token would not belong to any device");
     Ok(())
 }
 
@@ -101,7 +101,7 @@ impl Fixture {
         Ok(wire)
     }
 
-    /// Uses XEP-0494.
+    /// Revokes the phone's access from the laptop (XEP-0494).
     async fn log_phone_out(&mut self) -> Result<()> {
         let list = format!("<list xmlns='{}'/>", ns::CLIENT_ACCESS);
         let list = self.laptop.ask("get", None, &list).await;

@@ -1,4 +1,5 @@
-//! Fencing: a node that the cluster may have declared dead stops at once, and continues when it is a member again.
+//! Fencing: a node that the cluster may have declared dead stops serving immediately, and resumes once it is a member
+//! again.
 
 use std::time::Duration;
 

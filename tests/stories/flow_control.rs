@@ -1,5 +1,5 @@
-//! Clients that ask faster than they read, and stanzas that are too long. Neither costs the server much memory, and the
-//! client loses nothing.
+//! Backpressure on clients that send requests faster than they read, and handling of oversized stanzas. In both cases,
+//! server memory stays bounded and the client loses nothing.
 
 use protocol::{Element, ns};
 use testkit::{
@@ -8,12 +8,12 @@ use testkit::{
     sm_client::{SmClient, body, chat, condition},
 };
 
-/// Number of requests that a client sends before it reads. The answers are larger than all buffers of the sockets.
+/// Number of requests sent before reading, enough for the responses to overflow all socket buffers.
 const REQUESTS: u32 = 150;
-/// Size of each answer in bytes.
+/// Approximate size of each response.
 const CARD_BYTES: usize = 150_000;
 
-/// A client whose account has a large vCard.
+/// Connects a new user and stores a large vCard.
 async fn user_with_card(server: &Server, name: &str) -> Client {
     let mut client = server.user(name).await;
     let photo = "A".repeat(CARD_BYTES);
@@ -27,7 +27,7 @@ fn request(number: u32) -> String {
     format!("<iq type='get' id='r{number}'><vCard xmlns='vcard-temp'/></iq>")
 }
 
-/// Asserts that this is the answer to the request with this number.
+/// Asserts that the element is the result for request `number`.
 fn assert_answers(answer: &Element, number: u32) {
     let ids = (answer.get("id"), answer.get("type"));
     assert_eq!(ids, (Some(format!("r{number}").as_str()), Some("result")));
@@ -38,14 +38,14 @@ async fn a_client_that_reads_nothing_is_not_served_until_it_reads() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = user_with_card(&server, "juliet").await;
-    let session = server.router.directory().find(&juliet.jid).expect("she is online");
+    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
     let requests: String = (0..REQUESTS).map(request).collect();
     juliet.send(requests + &chat(&romeo.jid, 1)).await;
     for _ in 0..100 {
         let others = romeo.all().await;
-        assert!(others.is_empty(), "her message comes behind her requests: {others:?}");
+        assert!(others.is_empty(), "the message must wait for the earlier requests: {others:?}");
         let waiting = session.inbox.waiting_bytes();
-        assert!(waiting < 1 << 20, "{waiting} bytes wait for her");
+        assert!(waiting < 1 << 20, "{waiting} bytes are queued for the client");
     }
     for number in 0..REQUESTS {
         assert_answers(&juliet.wire.element().await, number);
@@ -71,7 +71,7 @@ async fn an_acknowledgement_is_read_behind_requests_that_must_wait() {
 }
 
 #[tokio::test]
-async fn stanzas_before_the_end_of_a_stream_are_handled_even_if_answers_cannot_leave() {
+async fn stanzas_before_stream_close_are_handled_despite_backpressure() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let client = user_with_card(&server, "juliet").await;
@@ -79,13 +79,13 @@ async fn stanzas_before_the_end_of_a_stream_are_handled_even_if_answers_cannot_l
     let requests: String = (0..REQUESTS).map(request).collect();
     let last = chat(&romeo.jid, 1) + "</stream:stream>";
     juliet.wire.send(requests + &last).await;
-    // She acknowledges nothing any more.
+    // Juliet sends no further acks.
     let (error, message) = tokio::join!(juliet.end(), romeo.message());
     assert_eq!((error, body(&message)), (None, Some(1)));
 }
 
 #[tokio::test]
-async fn a_stanza_that_is_too_long_is_refused_and_the_stream_continues() {
+async fn oversized_stanza_is_rejected_without_closing_stream() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
@@ -100,9 +100,9 @@ async fn a_stanza_that_is_too_long_is_refused_and_the_stream_continues() {
     let refusal = romeo.stanza().await;
     let header = ["id", "type", "from"].map(|name| refusal.get(name));
     assert_eq!(header, [Some("long"), Some("error"), Some(to.as_str())]);
-    let error = refusal.find("error", ns::CLIENT).expect("it has an error");
+    let error = refusal.find("error", ns::CLIENT).expect("bounce should have an error child");
     assert_eq!(condition(error), "policy-violation");
-    // Both are acknowledged, so that the client does not send the long one for ever.
+    // Both stanzas are acked, or the client would resend the oversized one forever.
     romeo.settle().await;
     assert_eq!(juliet.bodies(1).await, [1]);
     let mut romeo = romeo.cut().resume(&server).await;
@@ -111,7 +111,7 @@ async fn a_stanza_that_is_too_long_is_refused_and_the_stream_continues() {
 }
 
 #[tokio::test]
-async fn a_stream_that_ends_because_of_a_long_element_can_be_resumed() {
+async fn stream_closed_by_oversized_element_can_be_resumed() {
     let mut setup = Setup::default();
     setup.c2s.limits.stanza_bytes = 10_000;
     setup.c2s.limits.skipped_bytes = 20_000;
@@ -133,7 +133,7 @@ async fn a_stream_that_ends_because_of_a_long_element_can_be_resumed() {
         }
         let error = romeo.end().await.expect("a stream error");
         assert_eq!(condition(&error), "policy-violation");
-        // The server has counted each stanza, the refused one included.
+        // The server counted every stanza, including the rejected one.
         let mut romeo = romeo.cut().resume(&server).await;
         romeo.say(&to, [2]).await;
         assert_eq!(juliet.bodies(2).await, [1, 2]);
@@ -155,7 +155,7 @@ async fn a_client_that_connects_again_gets_no_new_burst() {
         assert_eq!(romeo.stanza().await.name, "message");
     }
     let mut juliet = juliet.cut().resume(&server).await;
-    // The server reads the first of these, and then nothing from her for a while. She still gets what others send.
+    // The server reads the start of this batch and then throttles Juliet, who can still receive.
     for _ in 0..8 {
         juliet.send(&long).await;
     }
@@ -168,7 +168,7 @@ async fn a_client_that_connects_again_gets_no_new_burst() {
 }
 
 testkit::across_nodes![
-    a_stanza_that_is_too_long_is_refused_and_the_stream_continues,
-    a_stream_that_ends_because_of_a_long_element_can_be_resumed,
-    stanzas_before_the_end_of_a_stream_are_handled_even_if_answers_cannot_leave
+    oversized_stanza_is_rejected_without_closing_stream,
+    stream_closed_by_oversized_element_can_be_resumed,
+    stanzas_before_stream_close_are_handled_despite_backpressure
 ];

@@ -1,4 +1,4 @@
-//! XEP-0445: invited people register an account, although registration is not open.
+//! XEP-0445: invited users can register even when open registration is disabled.
 
 use protocol::{Element, Jid, ns};
 use testkit::{
@@ -20,7 +20,7 @@ fn form(name: &str) -> String {
     )
 }
 
-/// Sends a request. Returns the condition of the refusal; `None` if it was successful.
+/// Sends a request and returns the error condition, or `None` on success.
 async fn ask(wire: &mut Wire, request: String) -> Option<String> {
     wire.send(request).await;
     let answer = wire.element().await;
@@ -33,7 +33,7 @@ async fn connect(server: &Server) -> Wire {
 }
 
 async fn can_log_in(server: &Server, name: &str) -> bool {
-    let jid: Jid = format!("{name}@{HOST}").parse().expect("a JID");
+    let jid: Jid = format!("{name}@{HOST}").parse().expect("valid JID");
     Connect::DirectTls(server.direct_tls)
         .log_in(&jid, PASSWORD)
         .await
@@ -51,8 +51,8 @@ async fn an_invited_person_registers_once_and_becomes_a_contact_of_the_inviter()
         .accounts()
         .find(&address)
         .await
-        .expect("the database answers");
-    let inviter = inviter.expect("the account").id;
+        .expect("query should succeed");
+    let inviter = inviter.expect("account should exist").id;
     let token = invite(storage, HOST, |new| new.account = Some(inviter)).await;
     romeo.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
 
@@ -62,14 +62,14 @@ async fn an_invited_person_registers_once_and_becomes_a_contact_of_the_inviter()
     let push = romeo.receive(|it| it.find("query", ns::ROSTER).is_some()).await;
     let query = push.find("query", ns::ROSTER).expect("a roster push");
     let item = query.find("item", ns::ROSTER).expect("a contact");
-    let juliet: Jid = format!("juliet@{HOST}").parse().expect("a JID");
+    let juliet: Jid = format!("juliet@{HOST}").parse().expect("valid JID");
     assert_eq!(item.get("jid"), Some(juliet.as_str()));
     assert_eq!(item.get("subscription"), Some("both"));
     assert!(can_log_in(&server, "juliet").await);
     let new = server.router.accounts().find(&juliet).await;
-    let new = new.expect("the database answers").expect("the account");
+    let new = new.expect("query should succeed").expect("account should exist");
     let item = storage.roster().get(new.id, address.as_str()).await;
-    let item = item.expect("the database answers").expect("romeo is a contact");
+    let item = item.expect("query should succeed").expect("romeo is a contact");
     assert_eq!(item.subscription, storage::Subscription::Both);
 
     let mut wire = connect(&server).await;

@@ -21,7 +21,7 @@ const MECHANISMS: [&str; 5] = [
 
 /// Tries one mechanism on an open stream. Returns the server's final response.
 async fn authenticate(wire: &mut Wire, mechanism: &str, account: &Jid, password: &str) -> Element {
-    let user = account.local().expect("an account's JID has a local part");
+    let user = account.local().expect("account JID should have a localpart");
     if mechanism == "PLAIN" {
         let message = payload::encode(format!("\0{user}\0{password}").as_bytes());
         return send_auth(wire, mechanism, &message).await;
@@ -94,7 +94,7 @@ async fn every_mechanism_works_with_starttls_and_direct_tls() {
 async fn an_account_that_does_not_exist_gets_the_same_failure() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
-    let nobody: Jid = format!("nobody@{HOST}").parse().expect("an address");
+    let nobody: Jid = format!("nobody@{HOST}").parse().expect("valid JID");
     for mechanism in MECHANISMS {
         let mut responses = Vec::new();
         for who in [&account, &nobody] {
@@ -128,7 +128,7 @@ async fn an_unencrypted_stream_accepts_only_starttls() {
     }
 }
 
-/// COMPAT(go-sendxmpp, 0.5): it sends a line feed after each element.
+/// COMPAT(go-sendxmpp, 0.5): sends a newline after each element.
 #[tokio::test]
 async fn white_space_after_starttls_is_ignored() {
     let server = Server::start().await;
@@ -155,7 +155,7 @@ async fn stream_management_before_the_login_is_refused_and_the_stream_stays() {
     assert!(failed.is("failed", ns::STREAM_MANAGEMENT), "{}", failed.to_xml());
     assert_eq!(condition(&failed), "unexpected-request");
     let login = testkit::client::authenticate(wire, &account, PASSWORD).await;
-    let mut unbound = login.expect("the password is right");
+    let mut unbound = login.expect("login should succeed");
     unbound.wire.send(enable).await;
     assert_eq!(condition(&unbound.wire.element().await), "unexpected-request");
     assert!(unbound.bind("sofa").await.is_ok());
@@ -206,13 +206,13 @@ async fn a_locked_account_is_refused_by_every_mechanism() {
         .accounts()
         .find(&account)
         .await
-        .expect("the database works");
-    let id = id.expect("the account exists").id;
+        .expect("query should succeed");
+    let id = id.expect("account should exist").id;
     let accounts = server.router.storage().accounts();
     accounts
         .set_lock(id, Some(&Default::default()))
         .await
-        .expect("the database works");
+        .expect("query should succeed");
     for mechanism in MECHANISMS {
         let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
         let refused = authenticate(&mut wire, mechanism, &account, PASSWORD).await;
@@ -259,7 +259,7 @@ async fn a_channel_binding_downgrade_by_a_man_in_the_middle_is_detected() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    let user = account.local().expect("an account's JID has a local part");
+    let user = account.local().expect("account JID should have a localpart");
     // "y": the client supports channel binding and thinks that the server does not (RFC 5802 §6).
     let scram = scram::client("SCRAM-SHA-256", user, &wire).with_header("y,,");
     let first = payload::encode(scram.first().as_bytes());

@@ -1,6 +1,6 @@
-//! Stories: clients against a complete server, over real sockets.
+//! Stories: scenario tests that run clients against a complete server over real sockets.
 //!
-//! Every story creates its own users. The database is SQLite unless `HEARTH_STORY_DATABASE` names another one.
+//! Each story creates its own users. Set `HEARTH_STORY_DATABASE` to use a database other than SQLite.
 
 mod barriers;
 mod binding;

@@ -1,4 +1,4 @@
-//! Many clients behind one address.
+//! Connection limits when many clients share one IP address, as in an office.
 
 use protocol::ns;
 use testkit::{
@@ -44,8 +44,8 @@ async fn guests_leave_no_room_and_the_next_client_is_told_why() {
         assert_eq!(wire.element().await.get("type"), Some("result"));
         guests.push(wire);
     }
-    let mut refused = Wire::plain(server.starttls).await.expect("the system accepts it");
-    // The stream header.
+    let mut refused = Wire::plain(server.starttls).await.expect("TCP connect should succeed");
+    // Skip the stream header.
     refused.next().await;
     let error = refused.element().await;
     assert_eq!(condition(&error), "resource-constraint");

@@ -1,4 +1,4 @@
-//! XEP-0160 and XEP-0203: messages to users who are offline.
+//! XEP-0160 and XEP-0203: offline messages.
 
 use protocol::ns;
 use testkit::{
@@ -8,14 +8,14 @@ use testkit::{
 };
 
 #[tokio::test]
-async fn stored_messages_arrive_once_in_order_and_with_their_time() {
+async fn offline_messages_arrive_once_in_order_with_timestamps() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
     romeo.say(&account, 0..50).await;
     romeo.settle().await;
     let mut juliet = server.client(&account, "sofa").await;
-    assert_eq!(bodies(&juliet.all().await), [0; 0], "she has not sent presence yet");
+    assert_eq!(bodies(&juliet.all().await), [0; 0], "nothing is delivered before initial presence");
     juliet.available().await;
     for number in 0..50 {
         let message = juliet.message().await;
@@ -29,7 +29,7 @@ async fn stored_messages_arrive_once_in_order_and_with_their_time() {
     }
     let mut other = server.client(&account, "balcony").await;
     other.available().await;
-    assert_eq!(bodies(&other.all().await), [0; 0], "the first client has received them");
+    assert_eq!(bodies(&other.all().await), [0; 0], "the first client already drained the offline queue");
     for client in [&mut juliet, &mut other] {
         client.send("</stream:stream>").await;
         assert_eq!(client.end().await, None);
@@ -39,12 +39,12 @@ async fn stored_messages_arrive_once_in_order_and_with_their_time() {
     assert_eq!(
         bodies(&again.all().await),
         [0; 0],
-        "delivered messages are not stored any more"
+        "delivered messages leave the offline queue"
     );
 }
 
 #[tokio::test]
-async fn a_client_with_a_small_inbox_gets_all_stored_messages() {
+async fn client_with_small_inbox_gets_all_offline_messages() {
     let mut setup = Setup::default();
     setup.router.inbox_stanzas = 16;
     let server = Server::with(setup).await;
@@ -60,9 +60,9 @@ async fn a_client_with_a_small_inbox_gets_all_stored_messages() {
 }
 
 #[tokio::test]
-async fn messages_beyond_the_quota_are_returned() {
+async fn messages_over_quota_bounce() {
     let mut setup = Setup::default();
-    // One sender may use half of it.
+    // A single sender may use at most half of the quota.
     setup.features.offline.max_messages = 6;
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
@@ -74,7 +74,7 @@ async fn messages_beyond_the_quota_are_returned() {
     for bounced in &returned {
         let error = bounced
             .find("error", ns::CLIENT)
-            .expect("a returned message has an error element");
+            .expect("bounce should have an error child");
         assert_eq!(condition(error), "service-unavailable");
     }
     let mut juliet = server.client(&account, "sofa").await;
@@ -86,23 +86,23 @@ async fn messages_beyond_the_quota_are_returned() {
 }
 
 #[tokio::test]
-async fn a_message_for_an_absent_resource_reaches_the_next_client() {
+async fn message_to_unavailable_resource_reaches_next_client() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let account = server.account("juliet").await;
-    let gone = format!("{account}/gone").parse().expect("an address");
+    let gone = format!("{account}/gone").parse().expect("valid JID");
     romeo.send(chat(&gone, 1)).await;
     romeo.all().await;
     let login = Connect::StartTls(server.starttls).log_in(&account, PASSWORD);
-    let unbound = login.await.expect("the password is right");
-    let mut juliet = unbound.bind("sofa").await.expect("the resource is free");
+    let unbound = login.await.expect("login should succeed");
+    let mut juliet = unbound.bind("sofa").await.expect("bind should succeed");
     juliet.available().await;
     assert_eq!(body(&juliet.message().await), Some(1));
 }
 
 testkit::across_nodes![
-    a_client_with_a_small_inbox_gets_all_stored_messages,
-    a_message_for_an_absent_resource_reaches_the_next_client,
-    messages_beyond_the_quota_are_returned,
-    stored_messages_arrive_once_in_order_and_with_their_time
+    client_with_small_inbox_gets_all_offline_messages,
+    message_to_unavailable_resource_reaches_next_client,
+    messages_over_quota_bounce,
+    offline_messages_arrive_once_in_order_with_timestamps
 ];

@@ -1,4 +1,4 @@
-//! A panic ends one stream, and nothing else.
+//! A panic only takes down the stream in which it occurs.
 
 use std::sync::{
     Arc,
@@ -21,11 +21,11 @@ async fn messages_for_a_stream_that_panics_are_delivered_to_the_next_one() {
     wire.open(HOST).await;
     let unbound = authenticate(wire, &account, PASSWORD)
         .await
-        .expect("the password is right");
-    let mut juliet = unbound.bind("balcony").await.expect("the resource is free");
+        .expect("login should succeed");
+    let mut juliet = unbound.bind("balcony").await.expect("bind should succeed");
     juliet.available().await;
     juliet.all().await;
-    let session = server.router.directory().find(&juliet.jid).expect("she is online");
+    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
 
     has_fault.store(true, Ordering::Relaxed);
     romeo.say(&account, 1..=2).await;

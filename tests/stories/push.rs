@@ -42,16 +42,16 @@ async fn a_client_with_push_is_asked_at_once_to_acknowledge_a_message() {
     let mut juliet = server.user("juliet").await;
     let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";
     juliet.ask("set", None, enable).await;
-    let session = server.router.directory().find(&juliet.jid).expect("she is online");
+    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
 
-    // Without stream management, it is enough that the socket takes the message.
+    // Without stream management, a message counts as confirmed once it is written to the socket.
     romeo.send(chat(&juliet.jid, 1)).await;
     juliet.message().await;
     juliet.all().await;
     assert!(!session.has_unconfirmed());
 
     let mut juliet = SmClient::enable(juliet).await;
-    // The second request comes although the first one has no answer.
+    // The second ack request is sent even though the first is still outstanding.
     for number in [2, 3] {
         romeo.send(chat(&juliet.jid, number)).await;
         assert_eq!(juliet.bodies(1).await, [number]);

@@ -1,4 +1,4 @@
-//! XEP-0077: registration of new accounts, where the administrator allows it.
+//! XEP-0077: In-Band Registration.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ fn open_registration() -> Setup {
     setup
 }
 
-/// Submits a form with this name. Returns the condition of the refusal; `None` for a new account.
+/// Tries to register `name` and returns the error condition, or `None` on success.
 async fn submit(wire: &mut Wire, name: &str) -> Option<String> {
     wire.send(format!("<iq type='set' id='r'>{}</iq>", FORM.replace("Bill", name)))
         .await;
@@ -59,14 +59,14 @@ async fn a_new_user_registers_one_account_and_logs_in() {
         Some("error"),
         "one account per connection"
     );
-    let bill: Jid = format!("bill@{HOST}").parse().expect("a JID");
+    let bill: Jid = format!("bill@{HOST}").parse().expect("valid JID");
     assert!(
         Connect::DirectTls(server.direct_tls)
             .log_in(&bill, PASSWORD)
             .await
             .is_ok()
     );
-    let ben: Jid = format!("ben@{HOST}").parse().expect("a JID");
+    let ben: Jid = format!("ben@{HOST}").parse().expect("valid JID");
     assert!(
         Connect::DirectTls(server.direct_tls)
             .log_in(&ben, PASSWORD)
@@ -94,11 +94,11 @@ async fn registration_with_an_existing_name_is_refused() {
             .log_in(&bill, PASSWORD)
             .await
             .is_ok(),
-        "the password is the old one"
+        "the password must be unchanged"
     );
 }
 
-/// RFC 6120 §4.9.3.4 for the client that does nothing.
+/// An idle client still gets `<connection-timeout/>` (RFC 6120 §4.9.3.4).
 #[tokio::test]
 async fn a_person_has_more_time_for_the_form_than_a_client_for_its_login() {
     let mut setup = open_registration();
@@ -125,7 +125,7 @@ async fn three_refused_names_are_the_limit_of_a_connection() {
     }
     assert_eq!(submit(&mut wire, "ben").await.as_deref(), Some("resource-constraint"));
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    assert_eq!(submit(&mut wire, "ben").await, None, "another connection has new tries");
+    assert_eq!(submit(&mut wire, "ben").await, None, "the limit is per connection");
 }
 
 #[tokio::test]
@@ -147,7 +147,7 @@ async fn a_taken_name_is_refused_before_the_password_is_hashed() {
     let server = registration_server().await;
     server.account_named("bill").await;
     let mut settings = (*server.authenticator.settings()).clone();
-    // This would take longer than the test waits for an answer.
+    // Hashing with this many iterations would exceed the test's timeout.
     settings.iterations = 300_000_000;
     server.authenticator.set_settings(settings);
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -162,7 +162,7 @@ async fn a_reserved_name_is_refused() {
     assert_eq!(submit(&mut wire, "Adam").await, None);
 }
 
-/// A directory that has only Alice. It does not answer about Bob.
+/// An authentication backend that only knows Alice, and fails when queried for Bob.
 struct OnlyAlice;
 
 #[router::async_trait]
@@ -198,7 +198,7 @@ async fn the_name_of_somebody_in_the_directory_is_refused() {
 async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise() {
     let server = registration_server().await;
     server.account_named("bill").await;
-    // A Cyrillic і: it looks like the Latin letter.
+    // Cyrillic і (U+0456) is a homoglyph of Latin i.
     let alike = FORM.replace("Bill", "B\u{456}ll");
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     wire.send(format!("<iq type='set' id='r'>{alike}</iq>")).await;
@@ -223,7 +223,7 @@ async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise()
     assert_eq!(
         wire.element().await.get("type"),
         Some("result"),
-        "the changed setting applies at once"
+        "the property change applies immediately"
     );
 }
 
@@ -245,7 +245,7 @@ async fn strangers_cannot_register_by_default_and_nobody_can_without_encryption(
         Connect::Plain(in_the_clear.starttls),
     ] {
         let (mut wire, features) = connect.open(HOST).await;
-        // Invited people can register, but only over an encrypted stream.
+        // Registration is still advertised for invited users, but only on encrypted streams.
         let is_offered = matches!(connect, Connect::DirectTls(_));
         for name in [ns::REGISTER_FEATURE, ns::REGISTER_TOKEN] {
             assert_eq!(features.find("register", name).is_some(), is_offered, "{connect:?}");
@@ -272,7 +272,7 @@ async fn one_address_registers_three_accounts_which_write_to_thirty_strangers() 
     web.open(HOST).await;
     assert_eq!(submit(&mut web, "bot4").await.as_deref(), Some("resource-constraint"));
 
-    let bot = format!("bot1@{HOST}").parse().expect("a JID");
+    let bot = format!("bot1@{HOST}").parse().expect("valid JID");
     for (mut client, expected) in [
         (server.client(&bot, "bot").await, 10),
         (server.user("colleague").await, 0),
@@ -295,8 +295,8 @@ async fn the_name_of_an_account_that_was_deleted_is_not_free() {
     let bill = server.account_named("bill").await;
     let accounts = server.router.storage().accounts();
     let account = server.router.accounts().find(&bill).await;
-    let account = account.expect("the database answers").expect("it exists");
-    accounts.delete(account.id).await.expect("the database answers");
+    let account = account.expect("query should succeed").expect("account should exist");
+    accounts.delete(account.id).await.expect("query should succeed");
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     for name in ["bill", "bil1"] {
         assert_eq!(submit(&mut wire, name).await.as_deref(), Some("conflict"), "{name}");

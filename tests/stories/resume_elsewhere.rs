@@ -1,4 +1,4 @@
-//! XEP-0198 §5 in a cluster: a stream is resumed at another server, without anybody noticing.
+//! XEP-0198 §5 in a cluster: resuming a stream on another node is transparent to the client and its contacts.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use testkit::{
     test_servers::ServerCluster,
 };
 
-/// Juliet at server 1 and two contacts of hers at other servers, all with stream management.
+/// Connects Juliet to node 1 and her contacts Romeo and the nurse to the given nodes, all with stream management.
 pub(crate) async fn three_users(servers: &ServerCluster, his: usize, hers: usize) -> [SmClient; 3] {
     let mut juliet = servers.server(1).user("juliet").await;
     let mut romeo = servers.server(his).user("romeo").await;
@@ -22,7 +22,7 @@ pub(crate) async fn three_users(servers: &ServerCluster, his: usize, hers: usize
 
 pub(crate) fn assert_no_presence(stanzas: &[Element]) {
     let presences: Vec<_> = stanzas.iter().filter(|it| it.name == "presence").collect();
-    assert!(presences.is_empty(), "contacts receive no presence: {presences:?}");
+    assert!(presences.is_empty(), "unexpected presence: {presences:?}");
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn a_client_that_resumes_at_another_server_gets_missed_messages_once() {
     juliet.say(&nurse.jid, [101]).await;
     juliet.settle().await;
 
-    // Several moves in a row, with the same stream id.
+    // Move several times in a row with the same resumption ID.
     for (server, number) in [(1, 8), (3, 9), (2, 10)] {
         juliet = juliet.cut().resume(servers.server(server)).await;
         romeo.say(&juliet.jid, [number]).await;
@@ -113,13 +113,13 @@ async fn a_client_that_resumes_elsewhere_gets_the_other_stored_messages_before_n
     assert_eq!(bodies(&juliet.all().await), [] as [u32; 0], "no message is sent twice");
 }
 
-/// Two contacts send messages in bursts to Juliet while her stream moves between servers.
+/// Has two contacts send bursts of messages to Juliet while her stream moves between nodes.
 async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
     const MANY: u32 = 300;
     let [mut juliet, mut romeo, mut nurse] = three_users(servers, 2, 3).await;
     let jid = juliet.jid.clone();
     let bare = jid.to_bare();
-    let his = tokio::spawn(async move {
+    let romeo_task = tokio::spawn(async move {
         for number in (0..MANY).step_by(burst as usize) {
             romeo.say(&jid, number..number + burst).await;
             tokio::time::sleep(Duration::from_millis(burst.into())).await;
@@ -127,7 +127,7 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
         romeo.settle().await;
         romeo
     });
-    let hers = tokio::spawn(async move {
+    let nurse_task = tokio::spawn(async move {
         for number in (10_000..10_000 + MANY).step_by(burst as usize) {
             nurse.say(&bare, number..number + burst).await;
             tokio::time::sleep(Duration::from_millis(burst.into())).await;
@@ -143,7 +143,7 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
             0 => juliet.cut().resume(servers.server(hop % 3 + 1)).await,
             _ => {
                 let lost = Lost {
-                    id: juliet.id().expect("it can be resumed").to_owned(),
+                    id: juliet.id().expect("stream should be resumable").to_owned(),
                     received: juliet.received(),
                     sent: 0,
                     jid: juliet.jid.clone(),
@@ -154,18 +154,19 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
             }
         };
     }
-    let left = usize::try_from(2 * MANY).expect("small") - received.len();
+    let left = usize::try_from(2 * MANY).expect("count should fit in usize") - received.len();
     received.extend(juliet.bodies(left).await);
-    let (mut romeo, mut nurse) = (his.await.expect("he"), hers.await.expect("she"));
+    let mut romeo = romeo_task.await.expect("sender task should not panic");
+    let mut nurse = nurse_task.await.expect("sender task should not panic");
     let twice = juliet.all().await;
     assert_eq!(
         bodies(&twice),
         [] as [u32; 0],
         "no message is sent twice, after {received:?}"
     );
-    let (hers, his): (Vec<u32>, Vec<u32>) = received.into_iter().partition(|number| *number >= 10_000);
-    assert_eq!(his, (0..MANY).collect::<Vec<_>>());
-    assert_eq!(hers, (10_000..10_000 + MANY).collect::<Vec<_>>());
+    let (from_nurse, from_romeo): (Vec<u32>, Vec<u32>) = received.into_iter().partition(|number| *number >= 10_000);
+    assert_eq!(from_romeo, (0..MANY).collect::<Vec<_>>());
+    assert_eq!(from_nurse, (10_000..10_000 + MANY).collect::<Vec<_>>());
     assert_no_presence(&romeo.all().await);
     assert_no_presence(&nurse.all().await);
 }
@@ -175,13 +176,13 @@ async fn a_stream_can_be_resumed_while_another_server_still_has_its_connection()
     let servers = ServerCluster::open(2).await;
     let [mut juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
     let lost = Lost {
-        id: juliet.id().expect("it can be resumed").to_owned(),
+        id: juliet.id().expect("stream should be resumable").to_owned(),
         received: juliet.received(),
         sent: 0,
         jid: juliet.jid.clone(),
     };
     let mut resumed = lost.resume(servers.server(2)).await;
-    let error = juliet.end().await.expect("the old connection is told");
+    let error = juliet.end().await.expect("old connection should get a stream error");
     assert_eq!(condition(&error), "conflict");
     romeo.say(&resumed.jid, [1]).await;
     assert_eq!(resumed.bodies(1).await, [1]);
@@ -214,7 +215,7 @@ async fn a_resumed_session_keeps_its_state() {
     juliet.settle().await;
 
     let mut juliet = juliet.cut().resume(servers.server(2)).await;
-    // Paris has her presence, so he may still ask her client.
+    // Juliet's directed presence to Paris still allows him to send her IQs.
     paris
         .send(format!(
             "<iq type='get' id='q' to='{}'><ping xmlns='urn:xmpp:ping'/></iq>",
@@ -244,7 +245,7 @@ async fn a_resumed_session_keeps_its_state() {
     let mut pushes = Vec::new();
     while pushes.len() < 2 {
         let stanza = juliet.stanza().await;
-        if let Some(push) = stanza.elements().next().filter(|_| stanza.name == "iq") {
+        if stanza.name == "iq" && let Some(push) = stanza.elements().next() {
             pushes.push(push.ns.clone());
         }
     }
@@ -300,6 +301,6 @@ async fn resuming_an_ended_stream_returns_the_number_of_handled_stanzas() {
     for number in [1, 2] {
         let (reply, _wire) = lost.ask(servers.server(number), &lost.jid).await;
         assert_eq!(condition(&reply), "item-not-found");
-        assert_eq!(reply.get("h"), Some("3"), "at {number}");
+        assert_eq!(reply.get("h"), Some("3"), "on node {number}");
     }
 }

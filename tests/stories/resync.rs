@@ -1,4 +1,4 @@
-//! One resync ends every kind of session whose access was revoked in the database only.
+//! When access is revoked directly in the database, a single resync must end every kind of session.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -98,7 +98,7 @@ async fn device_logout_spares_other_devices_and_later_logins() -> Result<()> {
 async fn session_survives_its_own_password_changes_during_resyncs() -> Result<()> {
     let server = Server::start().await;
     let mut juliet = server.user("juliet").await;
-    let name = juliet.jid.local().context("an account has a name")?.to_owned();
+    let name = juliet.jid.local().context("account JID has no localpart")?.to_owned();
     let changes = async {
         for round in 0..5 {
             let fields = format!("<username>{name}</username><password>a rose by name {round}</password>");
@@ -126,13 +126,13 @@ async fn login_to_a_recreated_account_ends_its_predecessors_sessions_at_once() -
 
     server.account_named("juliet").await;
     let mut new = server.client(&account, "new").await;
-    ensure!(old.end().await.is_some(), "the stream ends with an error");
+    ensure!(old.end().await.is_some(), "expected a stream error");
     resync(&server).await?;
     new.all().await;
     Ok(())
 }
 
-/// Opens a session of a new account. Returns its client too, if that stays connected.
+/// Opens a session for a new account, also returning the client if it stays connected.
 async fn open(server: &Server, http: SocketAddr, kind: Kind) -> Result<(Arc<Session>, Option<Client>)> {
     let account = server.account("juliet").await;
     let mut client = match kind {
@@ -178,11 +178,11 @@ async fn log_in_with_device_password(server: &Server, jid: &Jid) -> Result<Clien
     let login = Connect::DirectTls(server.direct_tls)
         .log_in_plain(jid, secret.reveal())
         .await;
-    let unbound = login.expect("the device password is right");
-    Ok(unbound.bind("phone").await.expect("the resource is free"))
+    let unbound = login.expect("device password login should succeed");
+    Ok(unbound.bind("phone").await.expect("bind should succeed"))
 }
 
-/// Changes the database without telling the router.
+/// Revokes access in the database without notifying the router.
 async fn revoke(server: &Server, session: &Session, revocation: Revocation) -> Result<()> {
     let accounts = server.router.storage().accounts();
     let devices = server.router.storage().devices();

@@ -36,11 +36,11 @@ fn authenticate(mechanism: &str, initial: &[u8], client: &str, requests: &str) -
     )
 }
 
-/// Logs in by password, with additional requests. Returns the server's final response.
+/// Logs in with a password and the given inline requests, and returns the server's final response.
 async fn by_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element {
     let scram = scram::client(
         MECHANISM,
-        account.local().expect("an account's JID has a local part"),
+        account.local().expect("account JID should have a localpart"),
         wire,
     );
     wire.send(authenticate(MECHANISM, scram.first().as_bytes(), PHONE, requests))
@@ -56,10 +56,10 @@ async fn by_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element 
     last
 }
 
-/// Logs in by token (XEP-0484).
+/// Logs in with a FAST token (XEP-0484).
 async fn by_token(wire: &mut Wire, account: &Jid, token: &str, client: &str) -> Element {
     let exporter = wire.tls_exporter().expect("the connection is encrypted");
-    let user = account.local().expect("an account's JID has a local part");
+    let user = account.local().expect("account JID should have a localpart");
     let initial = hashed_token::initiator(user, token, &exporter);
     let requests = format!("<fast xmlns='{}'/>{BIND}", ns::FAST);
     wire.send(authenticate(TOKEN, &initial, client, &requests)).await;
@@ -75,8 +75,8 @@ fn identifier(success: &Element) -> Jid {
     assert!(success.is("success", ns::SASL2), "{}", success.to_xml());
     let identifier = success
         .find("authorization-identifier", ns::SASL2)
-        .expect("success contains the user's address");
-    identifier.own_text().parse().expect("an address")
+        .expect("success should contain the user's JID");
+    identifier.own_text().parse().expect("valid JID")
 }
 
 fn bound(success: &Element) -> &Element {
@@ -84,7 +84,7 @@ fn bound(success: &Element) -> &Element {
     bound.unwrap_or_else(|| panic!("no resource in {}", success.to_xml()))
 }
 
-/// The client of a stream that was bound during login, with stream management enabled.
+/// Wraps a stream that bound a resource and enabled stream management inline.
 async fn sm_client(mut wire: Wire, success: &Element) -> SmClient {
     let enabled = bound(success)
         .find("enabled", ns::STREAM_MANAGEMENT)
@@ -94,7 +94,7 @@ async fn sm_client(mut wire: Wire, success: &Element) -> SmClient {
     assert!(features.is("features", ns::STREAM), "features follow success");
     assert!(
         features.find("sm", ns::STREAM_MANAGEMENT).is_none(),
-        "stream management is on already"
+        "stream management is already enabled"
     );
     SmClient::new(identifier(success), wire, id)
 }
@@ -257,7 +257,7 @@ async fn resume_with_login(server: &Server, other: &Server) {
     );
     assert!(
         success.find("bound", ns::BIND2).is_none(),
-        "the resumed stream has a resource"
+        "a resumed stream must not bind again"
     );
     assert_eq!(identifier(&success), lost.jid);
     // XEP-0198 §9.2: no stream features follow.
@@ -274,19 +274,19 @@ async fn a_failed_resumption_binds_a_new_resource() {
     let success = by_password(&mut wire, &account, &requests).await;
     let failed = success
         .find("failed", ns::STREAM_MANAGEMENT)
-        .expect("the stream does not exist");
+        .expect("resuming an unknown stream should fail");
     assert_eq!(condition(failed), "item-not-found");
     let mut juliet = sm_client(wire, &success).await;
     assert_eq!(juliet.all().await, []);
 }
 
-/// Logs in by password and requests a token.
+/// Logs in with a password and returns a newly issued FAST token.
 async fn token(server: &Server, account: &Jid) -> String {
     let (mut wire, _) = connect(server).await;
     let success = by_password(&mut wire, account, REQUEST_TOKEN).await;
     let token = success.find("token", ns::FAST).expect("a token was requested");
     assert!(token.get("expiry").is_some());
-    token.get("token").expect("the token itself").to_owned()
+    token.get("token").expect("token attribute should be present").to_owned()
 }
 
 #[tokio::test]
@@ -333,10 +333,10 @@ async fn a_password_change_invalidates_all_tokens() {
         .accounts()
         .find(&account)
         .await
-        .expect("the database works");
-    let id = found.expect("the account exists").id;
+        .expect("query should succeed");
+    let id = found.expect("account should exist").id;
     let changed = server.authenticator.change_password(id, "a new one").await;
-    changed.expect("the password is a good one");
+    changed.expect("password change should succeed");
     let (mut wire, _) = connect(&server).await;
     let refused = by_token(&mut wire, &account, &token, PHONE).await;
     assert_eq!(condition(&refused), "not-authorized");
@@ -389,7 +389,7 @@ async fn a_wrong_password_is_refused_and_nothing_is_bound() {
     let (mut wire, _) = connect(&server).await;
     let message = format!(
         "\0{}\0wrong",
-        account.local().expect("an account's JID has a local part")
+        account.local().expect("account JID should have a localpart")
     );
     wire.send(authenticate("PLAIN", message.as_bytes(), PHONE, BIND)).await;
     let refused = wire.element().await;

@@ -1,4 +1,4 @@
-//! SCRAM exchanges for the stories, for SASL and SASL2. Messages are base64.
+//! Client-side SCRAM helpers shared by the SASL and SASL2 stories.
 
 use protocol::{
     Element,
@@ -9,7 +9,7 @@ use protocol::{
 };
 use testkit::wire::Wire;
 
-/// A SCRAM client for this mechanism, with channel binding for a `-PLUS` one.
+/// Creates a SCRAM client for `mechanism`, using channel binding for the `-PLUS` variants.
 pub(crate) fn client(mechanism: &str, user: &str, wire: &Wire) -> Client {
     let hash = if mechanism.starts_with("SCRAM-SHA-256") {
         Hash::Sha256
@@ -23,7 +23,7 @@ pub(crate) fn client(mechanism: &str, user: &str, wire: &Wire) -> Client {
     }
 }
 
-/// Answers the next challenge. Returns the proof that the server must send, or the element that came instead of a
+/// Responds to the next challenge and returns the expected server proof, or `Err` with whatever arrived instead of a
 /// challenge.
 pub(crate) async fn answer(wire: &mut Wire, ns: &str, scram: &Client, password: &str) -> Result<String, Element> {
     let challenge = wire.element().await;
@@ -38,13 +38,13 @@ pub(crate) async fn answer(wire: &mut Wire, ns: &str, scram: &Client, password: 
     Ok(proof)
 }
 
-/// The decoded text of an element.
+/// Decodes an element's Base64 content as UTF-8.
 pub(crate) fn text(element: &Element) -> String {
     let bytes = bytes(element);
-    String::from_utf8(bytes).expect("SASL messages of these mechanisms are text")
+    String::from_utf8(bytes).expect("SCRAM messages should be UTF-8")
 }
 
-/// The decoded bytes of an element.
+/// Decodes an element's Base64 content.
 pub(crate) fn bytes(element: &Element) -> Vec<u8> {
     let decoded = payload::decode(&element.own_text()).expect("SASL data is base64");
     decoded.unwrap_or_default()

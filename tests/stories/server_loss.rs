@@ -1,4 +1,4 @@
-//! XEP-0198 §5 in a cluster whose servers stop, hang or die: streams are resumed at other servers where possible.
+//! XEP-0198 §5 when cluster nodes stop, hang or crash. Streams resume on another node where possible.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,18 +15,18 @@ use testkit::{
 
 use crate::resume_elsewhere::{assert_no_presence, three_users};
 
-/// Longer than a server takes to stop when it waits for nothing.
+/// Longer than an idle node takes to shut down.
 const DETACH_DELAY: Duration = Duration::from_millis(200);
 
 /// Tries to resume, expects a failure, and binds a new resource on the same stream.
 async fn bind_instead(lost: &Lost, server: &Server) -> Vec<Element> {
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-    let mut unbound = login.await.expect("the password is right");
-    // The old server never recovers, so any reply shows that the login does not depend on it.
+    let mut unbound = login.await.expect("login should succeed");
+    // The old node never recovers, so any reply proves that the login does not depend on it.
     let reply = lost.ask_on(&mut unbound.wire).await;
     assert_eq!(condition(&reply), "item-not-found");
-    let mut client = unbound.bind("again").await.expect("the resource is free");
+    let mut client = unbound.bind("again").await.expect("bind should succeed");
     client.available().await;
     client.all().await
 }
@@ -44,7 +44,7 @@ async fn the_stream_of_a_dead_server_is_lost_but_its_messages_are_not() {
     romeo.say(&lost.jid, [3]).await;
     romeo.settle().await;
     let log = servers.server(1).router.storage().log();
-    log.flush().await.expect("the database answers");
+    log.flush().await.expect("query should succeed");
     servers.cluster().kill(1).await;
     // Juliet has received the second message but not acknowledged it, so it is sent again.
     assert_eq!(bodies(&bind_instead(&lost, servers.server(3)).await), [2, 3]);
@@ -126,24 +126,24 @@ async fn a_stream_is_kept_when_its_server_stops_during_a_resumption() {
     romeo.settle().await;
     let message = juliet.stanza().await;
     let id = message.find("stanza-id", ns::STANZA_IDS).and_then(|id| id.get("id"));
-    let row: LogId = id.expect("it is stored").parse().expect("a valid id");
+    let row: LogId = id.expect("message should have a stanza ID").parse().expect("a valid id");
     let session = servers.server(1).router.directory().find(&juliet.jid);
-    let session = session.expect("she is online");
+    let session = session.expect("session should exist");
     // The reply to `<resume/>` waits for this commit.
     let commit = AckGuard::new(&session, 1);
     let lost = juliet.cut();
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(servers.server(1).direct_tls).log_in(&account, PASSWORD);
-    let mut wire = login.await.expect("the password is right").wire;
+    let mut wire = login.await.expect("login should succeed").wire;
     let (id, h) = (&lost.id, lost.received);
     wire.send(format!("<resume xmlns='urn:xmpp:sm:3' previd='{id}' h='{h}'/>"))
         .await;
-    // Once her acknowledgement is written, the new connection has the stream.
+    // Once Juliet's ack has been persisted, we know that the new connection owns the stream.
     let log = servers.server(1).router.storage().log();
     let mut left = vec![row];
     while !left.is_empty() {
         let found = log.undelivered_ids(session.account.id.into(), row..=row).await;
-        left = found.expect("the database answers");
+        left = found.expect("query should succeed");
     }
     let story = async {
         assert_eq!(condition(&wire.element().await), "system-shutdown");
@@ -156,7 +156,7 @@ async fn a_stream_is_kept_when_its_server_stops_during_a_resumption() {
     assert_no_presence(&romeo.all().await);
 }
 
-/// Detaches streams slowly.
+/// Delays every stream detach by `DETACH_DELAY`.
 struct Slow(Arc<c2s::Server>);
 
 impl Streams for Slow {
@@ -205,7 +205,7 @@ async fn contacts_see_the_end_of_a_session_when_the_new_server_dies_during_the_t
     let asking = {
         let account = lost.jid.to_bare();
         let login = Connect::DirectTls(servers.server(2).direct_tls).log_in(&account, PASSWORD);
-        let (mut unbound, lost) = (login.await.expect("the password is right"), lost.clone());
+        let (mut unbound, lost) = (login.await.expect("login should succeed"), lost.clone());
         tokio::spawn(async move { lost.ask_on(&mut unbound.wire).await })
     };
     while !is_transferring(servers.server(1), &lost.jid) {
@@ -223,12 +223,12 @@ async fn contacts_see_the_end_of_a_session_when_the_new_server_dies_during_the_t
         assert_eq!(
             next_presence(user).await.get("type"),
             None,
-            "she is available again, once"
+            "the next presence must be the new session's"
         );
     }
 }
 
-/// True while the cluster decides whether the session moves to the new server.
+/// Returns whether the cluster is still deciding on the session's handover.
 fn is_transferring(server: &Server, jid: &Jid) -> bool {
     server.router.transfers().is_transferring(jid)
 }

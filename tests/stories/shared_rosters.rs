@@ -1,5 +1,4 @@
-//! Shared rosters, as clients see them: an administrator adds users to a group, and they appear in each other's
-//! rosters.
+//! Shared rosters from the client's perspective: users added to a group appear in each other's rosters.
 
 use protocol::{Element, Jid};
 use storage::ShownTo;
@@ -12,7 +11,7 @@ use testkit::{
 
 const ROSTER: &str = "<query xmlns='jabber:iq:roster'/>";
 
-/// An available client that has requested its roster.
+/// Connects a new user, requests the roster and sends initial presence.
 async fn client_with_roster(server: &Server, name: &str) -> Client {
     let account = server.account(name).await;
     let mut client = server.client(&account, "sofa").await;
@@ -21,10 +20,13 @@ async fn client_with_roster(server: &Server, name: &str) -> Client {
     client
 }
 
-/// Waits for the roster push about `contact` and answers it. Returns the item's subscription and groups.
+/// Waits for the roster push for `contact`, acknowledges it and returns the item's subscription and groups.
 async fn next_push(client: &mut Client, contact: &Jid) -> (String, Vec<String>) {
     let is_it = |element: &Element| {
-        let query = element.elements().next().filter(|_| element.get("type") == Some("set"));
+        if element.get("type") != Some("set") {
+        return false;
+        }
+        let query = element.elements().next();
         let item = query.and_then(|query| query.elements().next());
         item.is_some_and(|item| item.get("jid") == Some(contact.as_str()))
     };
@@ -50,7 +52,7 @@ async fn users_at_two_servers_are_in_each_others_rosters_while_they_share_a_grou
     let mut juliet = client_with_roster(servers.server(2), "juliet").await;
     let mut nurse = client_with_roster(servers.server(2), "nurse").await;
     let (his, hers) = (romeo.jid.clone(), juliet.jid.clone());
-    // The servers learn of the change only from the database.
+    // The nodes only learn of this change through the database.
     let group = TestGroup::create(&servers.server(1).router, HOST, "Lovers", ShownTo::Members, &[]).await;
     group.add(&[&his.to_bare(), &hers.to_bare()]).await;
     let both = ("both".to_owned(), vec!["Lovers".to_owned()]);
@@ -84,7 +86,7 @@ async fn a_client_that_logs_in_later_finds_the_group_in_its_roster() {
     let accounts = [server.account("romeo").await, server.account("juliet").await];
     let group = TestGroup::create(&server.router, HOST, "Staff", ShownTo::Host, &[]).await;
     group.add(&[&accounts[0]]).await;
-    server.router.refresh_sharing().await.expect("the database answers");
+    server.router.refresh_sharing().await.expect("query should succeed");
     let mut juliet = server.client(&accounts[1], "sofa").await;
     let roster = juliet.ask("get", None, ROSTER).await;
     let items: Vec<&Element> = roster.elements().next().expect("a roster").elements().collect();

@@ -1,4 +1,4 @@
-//! Orderly shutdown: every client is notified, and no message is lost.
+//! Graceful shutdown notifies every client and loses no messages.
 
 use protocol::ns;
 use testkit::{
@@ -28,7 +28,7 @@ async fn every_client_is_notified_and_unacknowledged_messages_are_stored() {
         assert_eq!(
             condition(&error),
             "system-shutdown",
-            "also on a stream that is not authenticated yet"
+            "unauthenticated streams are also notified"
         );
     };
     tokio::join!(server.stop(), stream_errors);
@@ -42,12 +42,12 @@ async fn every_client_is_notified_and_unacknowledged_messages_are_stored() {
         .accounts()
         .find(&juliet.jid.to_bare())
         .await
-        .expect("the database works");
-    let account = found.expect("she has an account").id;
+        .expect("query should succeed");
+    let account = found.expect("account should exist").id;
     let log = server.router.storage().log();
     let waiting = log
         .undelivered(account.into(), None, 10)
         .await
-        .expect("the database works");
-    assert_eq!(waiting.len(), 3, "she did not acknowledge them");
+        .expect("query should succeed");
+    assert_eq!(waiting.len(), 3, "unacked messages must be stored");
 }

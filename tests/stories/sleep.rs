@@ -1,6 +1,7 @@
-//! Sessions of devices with push that have lost their connection. The test plays the remote rooms and the push service.
+//! Hibernation of push-enabled sessions that have lost their connection. The tests simulate the remote rooms and the
+//! push service.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -22,29 +23,29 @@ const OCCUPANT: &str = "team@muc.example/ben";
 const HOUR: Duration = Duration::from_secs(60 * 60);
 const TYPING: &str = "<composing xmlns='http://jabber.org/protocol/chatstates'/>";
 
-/// Ben's phone, its server, and the other servers.
+/// Ben's phone, his server and the simulated remote servers.
 struct World {
     server: Server,
     others: OtherServers,
     phone: Jid,
-    /// Stanzas for the room that the test has not read yet.
+    /// Stanzas sent to the room that the test has not consumed yet.
     unread: VecDeque<Stanza>,
-    /// Messages that the push service has been told of, and that the test has not expected yet.
+    /// Number of messages reported to the push service since the last `expect_pushes`.
     pushed: u32,
-    /// Features of the room.
+    /// Disco features that the room advertises.
     features: &'static [&'static str],
 }
 
 async fn until(mut condition: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !condition().await {
-        assert!(began.elapsed() < DEADLINE, "it has not happened");
+        assert!(began.elapsed() < DEADLINE, "timed out waiting for condition");
         sleep(Duration::from_millis(1)).await;
     }
 }
 
 impl World {
-    /// The phone has push, and is in the room.
+    /// Starts a server and connects the phone, with push enabled and the room joined.
     async fn open(setup: Setup) -> (Self, SmClient) {
         let server = Server::with(setup).await;
         let phone = server.account("ben").await.with_resource("phone").unwrap();
@@ -85,7 +86,7 @@ impl World {
         self.server.client(&self.phone.to_bare(), resource).await
     }
 
-    /// The phone fails to resume its stream, and binds this resource.
+    /// Attempts a resumption that must fail, then binds `resource`.
     async fn log_in_anew(&mut self, lost: &Lost, resource: &str) -> Client {
         let login = Connect::DirectTls(self.server.direct_tls);
         let mut unbound = login.log_in(&self.phone.to_bare(), PASSWORD).await.unwrap();
@@ -100,7 +101,7 @@ impl World {
         phone
     }
 
-    /// Stops the server, and starts another one with its database.
+    /// Restarts the server on the same database and lets it adopt the hibernating sessions.
     async fn restart(&mut self) {
         self.server = self.server.restart().await;
         self.read().await;
@@ -108,14 +109,14 @@ impl World {
         tokio::spawn(adopt_sessions(self.server.router.clone()));
     }
 
-    /// Restarts the server, and tells the adopted session that it is still in the room.
+    /// Restarts the server and replies to the adopted session's self-ping, confirming that it is still in the room.
     async fn expect_return_after_restart(&mut self) {
         self.restart().await;
         let ping = self.expect("urn:xmpp:ping").await;
         self.server.router.route(ping.result(None)).await;
     }
 
-    /// The sleeping session leaves the room, and the new one enters it.
+    /// Expects the hibernating session to leave the room, then joins with the new one.
     async fn enter(&mut self, phone: &mut Client, lost: &Lost) {
         assert_eq!(self.expect("type='unavailable'").await.from.as_ref(), Some(&lost.jid));
         phone.send(join(OCCUPANT)).await;
@@ -144,20 +145,20 @@ impl World {
         .await;
     }
 
-    /// Ann writes a number to the room, which adds `more`.
+    /// Delivers a numbered room message from Ann, with `more` appended by the room.
     async fn ann_writes(&self, number: u32, more: &str) {
         let attributes = format!("from='{ROOM}/ann' type='groupchat' id='m{number}'");
         self.route(&format!("<message {attributes}><body>{number}</body>{more}</message>"))
             .await;
     }
 
-    /// Like [`Self::ann_writes`], in a room that gives messages an ID.
+    /// Like [`Self::ann_writes`], with a room-assigned stanza ID.
     async fn ann_writes_with_id(&self, number: u32) {
         let id = format!("<stanza-id xmlns='{}' by='{ROOM}' id='{number}'/>", ns::STANZA_IDS);
         self.ann_writes(number, &id).await;
     }
 
-    /// Answers the notifications and the requests for the room's features.
+    /// Replies to push notifications and disco requests, and queues all other outgoing stanzas in `unread`.
     async fn read(&mut self) {
         for stanza in self.others.take() {
             if let Some(notification) = stanza.find("pubsub", ns::PUBSUB) {
@@ -178,7 +179,7 @@ impl World {
         }
     }
 
-    /// The next stanza for the room. Its XML must contain this text.
+    /// Waits for the next stanza sent to the room and asserts that it contains `text`.
     async fn expect(&mut self, text: &str) -> Stanza {
         until(async || {
             self.read().await;
@@ -190,7 +191,7 @@ impl World {
         stanza
     }
 
-    /// Waits until the phone is woken for exactly this number of messages.
+    /// Waits for push notifications covering exactly `count` messages.
     async fn expect_pushes(&mut self, count: u32) {
         until(async || {
             self.read().await;
@@ -200,7 +201,7 @@ impl World {
         assert_eq!(std::mem::take(&mut self.pushed), count);
     }
 
-    /// Waits until the sleeping session has handled all that was sent before: it answers a ping of its room.
+    /// Pings the hibernating session from the room to ensure that it has handled all earlier stanzas.
     async fn settle(&mut self) {
         let ping = format!(
             "<iq from='{OCCUPANT}' type='get' id='settle'><ping xmlns='{}'/></iq>",
@@ -210,7 +211,7 @@ impl World {
         self.expect("id='settle'").await;
     }
 
-    /// Sends more presence than a session keeps.
+    /// Overflows the session's backlog with presence.
     async fn fill_backlog(&mut self) {
         let status = "x".repeat(10_000);
         for number in 0..120 {
@@ -220,6 +221,7 @@ impl World {
         }
     }
 
+    /// Returns the number of room messages stored for the phone.
     async fn kept(&self) -> usize {
         let (router, account) = (&self.server.router, self.session().unwrap().account.id);
         router.hibernation().flush_records(router).await;
@@ -227,7 +229,7 @@ impl World {
     }
 }
 
-/// Lets time pass. No client may be connected meanwhile.
+/// Advances the Tokio clock. Only call this while no client is connected.
 async fn pass(time: Duration) {
     pause();
     advance(time).await;
@@ -248,7 +250,7 @@ async fn a_phone_stays_in_its_room_for_three_days_and_only_messages_wake_it() {
         world.expect_pushes(1).await;
         world.settle().await;
     }
-    assert_eq!(world.kept().await, 0, "the archive of the room has them");
+    assert_eq!(world.kept().await, 0, "messages in the room's archive are not stored again");
     pass(HOUR).await;
     world.expect("type='unavailable'").await;
     until(async || world.session().is_none()).await;
@@ -302,14 +304,14 @@ async fn a_phone_resumes_after_hours_and_gets_only_what_is_still_of_use() {
         "{xml:#?}"
     );
     assert_eq!(bodies(&received), [1, 2]);
-    assert_eq!(world.kept().await, 0, "a later login must not get it again");
+    assert_eq!(world.kept().await, 0, "a later login must not receive the message again");
 }
 
 #[tokio::test]
 async fn a_phone_that_has_missed_too_much_is_still_woken_and_its_next_login_gets_each_message_once() {
     let (mut world, mut phone) = World::open(Setup::default()).await;
     let mut ann = world.server.user("ann").await;
-    // The phone gets these, and does not acknowledge them.
+    // The phone receives these but never acks them.
     ann.send(chat(&world.phone, 1)).await;
     assert_eq!(phone.bodies(1).await, [1]);
     world.ann_writes(2, "").await;
@@ -333,7 +335,7 @@ async fn a_phone_that_has_missed_too_much_is_still_woken_and_its_next_login_gets
     }
     let mut received = phone.all().await;
     received.retain(|stanza| stanza.find("delay", ns::DELAY).is_some());
-    assert_eq!(bodies(&received), [5, 3, 4, 6], "each with its time");
+    assert_eq!(bodies(&received), [5, 3, 4, 6], "each must have a delay stamp");
     assert_eq!(world.kept().await, 0);
 }
 
@@ -350,7 +352,7 @@ async fn messages_with_an_id_are_kept_if_their_room_has_no_archive_that_lasts() 
         world
             .room_sends(&format!("<retract xmlns='{}' id='3'/>", ns::RETRACT))
             .await;
-        // Nothing is kept of a room that the user has never entered, not even of one of the same service.
+        // Messages from rooms that the user never joined are not stored, even if they are on the same service.
         let other = "<message from='other@muc.example/x' type='groupchat'><body>buy</body></message>";
         world.route(other).await;
         world.settle().await;
@@ -483,7 +485,7 @@ async fn a_phone_sleeps_on_after_a_restart_also_if_it_had_a_connection() {
             world.restart().await;
             lost
         };
-        // The room has not been told anything, but has forgotten the occupant.
+        // The room was never sent a leave, but has dropped the occupant anyway.
         let ping = world.expect("urn:xmpp:ping").await;
         let refusal = ping.bounce(&protocol::Condition::NotAcceptable.into());
         world.server.router.route(refusal.unwrap()).await;

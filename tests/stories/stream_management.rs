@@ -1,6 +1,6 @@
-//! XEP-0198: Stream Management. Acknowledged stanzas are safe, others are sent again, and none arrives twice.
+//! XEP-0198: Stream Management. Acked stanzas are never lost, unacked ones are resent, and none arrives twice.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use jiff::Timestamp;
 use protocol::{Element, Jid, ns, xep::delay::Delay};
@@ -21,7 +21,7 @@ async fn both_sides_acknowledge_received_stanzas() {
     romeo.settle().await;
     assert_eq!(juliet.bodies(3).await, [1, 2, 3]);
     juliet.acknowledge().await;
-    assert_eq!(juliet.ask_ack().await, 0, "acknowledgements are no stanzas");
+    assert_eq!(juliet.ask_ack().await, 0, "acks do not count as stanzas");
     juliet.say(&romeo.jid, [4]).await;
     juliet.settle().await;
     assert_eq!(romeo.bodies(1).await, [4]);
@@ -50,7 +50,7 @@ async fn the_server_requests_acknowledgements() {
 }
 
 #[tokio::test]
-async fn a_client_that_resumes_gets_missed_messages_once() {
+async fn resumption_delivers_missed_messages_once() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -104,30 +104,30 @@ async fn a_client_that_resumes_gets_nothing_of_a_sender_who_was_blocked_meanwhil
 async fn a_resumed_session_has_the_address_of_its_new_connection() {
     let server = Server::start().await;
     let juliet = SmClient::user(&server, "juliet").await;
-    let session = server.router.directory().find(&juliet.jid).expect("she is online");
+    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
     let first = session.address();
     assert_eq!(first, session.client.address);
     let _juliet = juliet.cut().resume(&server).await;
-    assert_ne!(session.address(), first, "the port is another one");
+    assert_ne!(session.address(), first, "the new connection uses a different port");
 }
 
 #[tokio::test]
 async fn answers_of_the_stream_itself_are_counted_too() {
     let server = Server::start().await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    // Old clients ask for a session after they have enabled stream management (RFC 3921 §3).
+    // Legacy clients establish a session (RFC 3921 §3) after enabling stream management.
     for to in [String::new(), format!("to='{HOST}'")] {
         let request = format!("<iq type='set' id='s' {to}><session xmlns='{}'/></iq>", ns::SESSION);
         juliet.send(&request).await;
         assert_eq!(juliet.stanza().await.get("type"), Some("result"), "{to}");
     }
-    // A count that is too high would end the stream.
+    // If the server had not counted its responses, this ack would be too high and close the stream.
     juliet.acknowledge().await;
     assert_eq!(juliet.all().await, []);
 }
 
 #[tokio::test]
-async fn stanzas_that_the_client_does_not_have_are_sent_again() {
+async fn unreceived_stanzas_are_resent() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
@@ -141,7 +141,7 @@ async fn stanzas_that_the_client_does_not_have_are_sent_again() {
 }
 
 #[tokio::test]
-async fn a_message_keeps_its_id_when_the_stream_is_resumed() {
+async fn resent_message_keeps_its_stanza_id() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
@@ -158,7 +158,7 @@ async fn a_message_keeps_its_id_when_the_stream_is_resumed() {
     assert_eq!(again[0].find("stanza-id", ns::STANZA_IDS), Some(id));
 }
 
-/// Time at which a message was sent. `None` if the message does not tell it.
+/// Returns the message's delay stamp, if any.
 fn sent_at(message: &Element) -> Option<Timestamp> {
     let delay = message.find("delay", ns::DELAY).and_then(Delay::parse)?;
     Some(delay.stamp)
@@ -172,7 +172,7 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
         let mut juliet = SmClient::user(&server, "juliet").await;
         romeo.say(&juliet.jid, [1]).await;
         let message = juliet.stanza().await;
-        assert_eq!((body(&message), sent_at(&message)), (Some(1), None), "it was not late");
+        assert_eq!((body(&message), sent_at(&message)), (Some(1), None), "live messages have no delay stamp");
         juliet.acknowledge().await;
         juliet.ask_ack().await;
 
@@ -189,7 +189,7 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
         romeo.settle().await;
         let ended = SystemClock.now();
         let session = server.router.directory().find(&lost.jid);
-        let session = session.expect("the stream can be resumed");
+        let session = session.expect("stream should be resumable");
         testkit::wait::until(|| !session.stats.is_connected()).await;
 
         let (mut received, expected) = if resumes {
@@ -202,13 +202,13 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
         received.retain(|stanza| stanza.name == "message");
         assert_eq!(bodies(&received), expected, "resumes: {resumes}");
         for message in &received {
-            let sent_at = sent_at(message).expect("it is late");
+            let sent_at = sent_at(message).expect("message should have a delay stamp");
             assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
         }
     }
 }
 
-/// More messages wait than the queue has room for, and others arrive while the client logs in again.
+/// The backlog exceeds the inbox capacity, and more messages arrive during the new login.
 #[tokio::test]
 async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in_order() {
     const WAITING: u32 = 900;
@@ -219,7 +219,7 @@ async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let lost = SmClient::user(&server, "juliet").await.cut();
-    let (account, resource) = (lost.jid.to_bare(), lost.jid.resource().expect("a full address"));
+    let (account, resource) = (lost.jid.to_bare(), lost.jid.resource().expect("should be a full JID"));
     let began = SystemClock.now();
     romeo.say(&account, 0..WAITING).await;
     romeo.settle().await;
@@ -240,24 +240,24 @@ async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in
     tokio::join!(reading, saying);
     assert!(bodies(&received).into_iter().eq(0..ALL), "{:?}", bodies(&received));
     for message in &received[..WAITING as usize] {
-        let sent_at = sent_at(message).expect("it is late");
+        let sent_at = sent_at(message).expect("message should have a delay stamp");
         assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
     }
 }
 
 #[tokio::test]
-async fn a_stream_can_be_resumed_while_its_old_connection_is_still_open() {
+async fn stream_can_be_resumed_while_old_connection_is_open() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let lost = Lost {
-        id: juliet.id().expect("the stream can be resumed").to_owned(),
+        id: juliet.id().expect("stream should be resumable").to_owned(),
         received: juliet.received(),
         sent: 0,
         jid: juliet.jid.clone(),
     };
     let mut resumed = lost.resume(&server).await;
-    let error = juliet.end().await.expect("the old connection is told");
+    let error = juliet.end().await.expect("old connection should get a stream error");
     assert_eq!(condition(&error), "conflict");
     romeo.say(&resumed.jid, [1]).await;
     assert_eq!(resumed.bodies(1).await, [1]);
@@ -284,11 +284,11 @@ async fn one_of_two_clients_that_resume_the_same_stream_gets_it() {
             assert_eq!(condition(&reply), "item-not-found");
         }
     }
-    // If both resumed, one after the other, the later one has taken the stream from the earlier one.
+    // If both resumptions succeeded, the later one displaced the earlier one.
     let mut survivor = match survivors.len() {
         1 => survivors.remove(0),
         2 => open_one_of(survivors).await,
-        _ => panic!("one of them must succeed"),
+        _ => panic!("at least one resumption must succeed"),
     };
     assert_eq!(bodies(&survivor.all().await), [1, 2, 3]);
     survivor.acknowledge().await;
@@ -311,7 +311,7 @@ async fn the_id_alone_does_not_allow_resuming_a_stream() {
     let mut juliet = SmClient::user(&server, "juliet").await;
     let mallory = server.account("mallory").await;
     let right = Lost {
-        id: juliet.id().expect("the stream can be resumed").to_owned(),
+        id: juliet.id().expect("stream should be resumable").to_owned(),
         received: 0,
         sent: 0,
         jid: juliet.jid.clone(),
@@ -334,16 +334,16 @@ async fn the_id_alone_does_not_allow_resuming_a_stream() {
         let (reply, mut wire) = asked.ask(&server, who).await;
         assert!(reply.is("failed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
         assert_eq!(condition(&reply), "item-not-found");
-        // After the refusal, the client may bind a resource instead (XEP-0198 §5).
+        // After a failed resumption, the client may bind a resource instead (XEP-0198 §5).
         wire.send(format!("<iq type='set' id='b'><bind xmlns='{}'/></iq>", ns::BIND))
             .await;
         assert_eq!(wire.element().await.get("type"), Some("result"));
     }
-    assert_eq!(juliet.all().await, [], "the stream itself continues");
+    assert_eq!(juliet.all().await, [], "the original stream is unaffected");
 }
 
 #[tokio::test]
-async fn acknowledging_more_than_was_sent_is_a_stream_error() {
+async fn acking_more_than_was_sent_is_stream_error() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
@@ -369,7 +369,7 @@ async fn acknowledging_more_than_was_sent_is_a_stream_error() {
 }
 
 #[tokio::test]
-async fn resuming_with_too_high_a_count_fails_without_losing_messages() {
+async fn resuming_with_excessive_count_fails_without_message_loss() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
@@ -391,7 +391,7 @@ async fn resuming_with_too_high_a_count_fails_without_losing_messages() {
 }
 
 #[tokio::test]
-async fn a_closed_stream_cannot_be_resumed_and_loses_no_message() {
+async fn closed_stream_cannot_be_resumed_and_loses_no_messages() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
@@ -406,14 +406,14 @@ async fn a_closed_stream_cannot_be_resumed_and_loses_no_message() {
     let mut again = server.client(&account, "balcony").await;
     again.available().await;
     let message = again.message().await;
-    assert_eq!(body(&message), Some(1), "it was not acknowledged");
+    assert_eq!(body(&message), Some(1), "the unacked message is redelivered");
     assert_eq!(
         message.find("delay", ns::DELAY).and_then(|delay| delay.get("from")),
         Some(HOST)
     );
 }
 
-/// A server with the shortest resumption timeout.
+/// Starts a server with the minimum resumption timeout.
 async fn server_with_short_resumption() -> Server {
     let mut setup = Setup::default();
     setup.c2s.resume_secs = 1;
@@ -421,7 +421,7 @@ async fn server_with_short_resumption() -> Server {
 }
 
 #[tokio::test]
-async fn undelivered_messages_of_an_expired_stream_go_to_another_client() {
+async fn expired_stream_messages_go_to_another_client() {
     let server = server_with_short_resumption().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
@@ -435,16 +435,16 @@ async fn undelivered_messages_of_an_expired_stream_go_to_another_client() {
     for number in 1..=20 {
         let message = other.message().await;
         assert_eq!(body(&message), Some(number));
-        let sent_at = sent_at(&message).expect("it is late");
+        let sent_at = sent_at(&message).expect("message should have a delay stamp");
         assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
     }
     let (reply, _wire) = lost.ask(&server, &lost.jid).await;
-    assert_eq!(condition(&reply), "item-not-found", "too late");
+    assert_eq!(condition(&reply), "item-not-found", "the stream has expired");
     assert_eq!(bodies(&other.all().await), [0; 0], "no message is sent twice");
 }
 
 #[tokio::test]
-async fn undelivered_messages_of_an_expired_stream_are_stored() {
+async fn expired_stream_messages_go_to_offline_queue() {
     let server = server_with_short_resumption().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -485,7 +485,7 @@ async fn a_client_that_never_acknowledges_is_disconnected_and_loses_no_message()
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    // The end of her stream is read while he sends.
+    // Keep reading Juliet's stream until it closes, while Romeo sends.
     let account = juliet.jid.to_bare();
     let to = account.clone();
     let saying = async {
@@ -494,7 +494,7 @@ async fn a_client_that_never_acknowledges_is_disconnected_and_loses_no_message()
     };
     let (error, ()) = tokio::join!(juliet.end(), saying);
     assert_eq!(error.as_ref().map(condition), Some("resource-constraint"));
-    assert!(juliet.received() <= 10 + 300, "{} were sent to her", juliet.received());
+    assert!(juliet.received() <= 10 + 300, "the client received {} stanzas", juliet.received());
     let mut again = server.client(&account, "balcony").await;
     again.available().await;
     let mut got = Vec::new();
@@ -510,11 +510,11 @@ async fn stream_management_is_enabled_once_and_only_after_binding() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
-    let mut unbound = login.await.expect("the password is right");
+    let mut unbound = login.await.expect("login should succeed");
     assert!(unbound.features.find("sm", ns::STREAM_MANAGEMENT).is_some());
     unbound.wire.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
     assert_eq!(condition(&unbound.wire.element().await), "unexpected-request");
-    let mut client = unbound.bind("sofa").await.expect("the resource is free");
+    let mut client = unbound.bind("sofa").await.expect("bind should succeed");
     for expected in ["enabled", "failed"] {
         client.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
         let reply = client.receive(|it| it.ns == ns::STREAM_MANAGEMENT).await;
@@ -542,14 +542,14 @@ async fn a_guest_is_not_offered_a_resumption_that_it_could_not_use() {
 }
 
 testkit::across_nodes![
-    a_client_that_resumes_gets_missed_messages_once,
-    a_closed_stream_cannot_be_resumed_and_loses_no_message,
-    a_message_keeps_its_id_when_the_stream_is_resumed,
-    a_stream_can_be_resumed_while_its_old_connection_is_still_open,
-    acknowledging_more_than_was_sent_is_a_stream_error,
+    resumption_delivers_missed_messages_once,
+    closed_stream_cannot_be_resumed_and_loses_no_messages,
+    resent_message_keeps_its_stanza_id,
+    stream_can_be_resumed_while_old_connection_is_open,
+    acking_more_than_was_sent_is_stream_error,
     both_sides_acknowledge_received_stanzas,
-    resuming_with_too_high_a_count_fails_without_losing_messages,
-    stanzas_that_the_client_does_not_have_are_sent_again,
-    undelivered_messages_of_an_expired_stream_are_stored,
-    undelivered_messages_of_an_expired_stream_go_to_another_client
+    resuming_with_excessive_count_fails_without_message_loss,
+    unreceived_stanzas_are_resent,
+    expired_stream_messages_go_to_offline_queue,
+    expired_stream_messages_go_to_another_client
 ];

@@ -1,4 +1,4 @@
-//! RFC 7395: clients whose stream is made of text messages, as over WebSocket. The messages stay in memory here.
+//! RFC 7395: streams framed as WebSocket-style text messages, tested over an in-memory transport.
 
 use protocol::ns;
 use testkit::{
@@ -8,7 +8,7 @@ use testkit::{
 };
 
 #[tokio::test]
-async fn a_client_logs_in_chats_and_resumes_over_text_messages() {
+async fn client_logs_in_chats_and_resumes_over_text_messages() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
@@ -16,11 +16,11 @@ async fn a_client_logs_in_chats_and_resumes_over_text_messages() {
     let mut wire = server.text_messages();
     let features = wire.open(HOST).await;
     assert!(features.find("mechanisms", ns::SASL).is_some());
-    assert!(features.find("starttls", ns::TLS).is_none(), "the transport encrypts");
+    assert!(features.find("starttls", ns::TLS).is_none(), "encryption is left to the transport");
     let unbound = authenticate(wire, &account, PASSWORD)
         .await
-        .expect("the password is right");
-    let mut juliet = unbound.bind("balcony").await.expect("the resource is free");
+        .expect("login should succeed");
+    let mut juliet = unbound.bind("balcony").await.expect("bind should succeed");
     juliet.available().await;
     let mut juliet = SmClient::enable(juliet).await;
 
@@ -38,7 +38,7 @@ async fn a_client_logs_in_chats_and_resumes_over_text_messages() {
     wire.open(HOST).await;
     let mut wire = authenticate(wire, &account, PASSWORD)
         .await
-        .expect("the password is right")
+        .expect("login should succeed")
         .wire;
     let reply = lost.ask_on(&mut wire).await;
     assert!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
@@ -58,4 +58,4 @@ async fn a_stream_error_comes_before_the_end_of_the_stream() {
     assert_eq!(wire.next().await, testkit::wire::WireEvent::Close);
 }
 
-testkit::across_nodes![a_client_logs_in_chats_and_resumes_over_text_messages];
+testkit::across_nodes![client_logs_in_chats_and_resumes_over_text_messages];

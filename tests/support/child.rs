@@ -1,4 +1,4 @@
-//! Child processes that are certain to end: at a deadline, or with the process that started them.
+//! Child processes that cannot leak: they are killed at a deadline or when their parent exits.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,9 +16,9 @@ use nix::unistd::Pid;
 /// Time between SIGTERM at the deadline and SIGKILL.
 const KILL_AFTER_SECS: u64 = 5;
 
-/// A command that coreutils' `timeout` ends at its deadline, even if this process is dead by then.
+/// Wraps a command in coreutils' `timeout`, which enforces the deadline even if this process dies first.
 ///
-/// It stays in our process group, so that ending the group ends it too.
+/// The child stays in our process group, so killing the group also kills it.
 pub fn bounded(program: impl AsRef<OsStr>, deadline: Duration) -> Command {
     let mut command = Command::new("timeout");
     command
@@ -29,7 +29,8 @@ pub fn bounded(program: impl AsRef<OsStr>, deadline: Duration) -> Command {
     command
 }
 
-/// Runs a command to completion with this standard input. Returns its output; on failure the error contains it.
+/// Runs a command to completion with `input` on stdin, and returns its stdout. On failure, the error includes stdout
+/// and stderr.
 pub fn run(command: &mut Command, input: &str) -> Result<String> {
     let name = format!("{command:?}");
     let mut child = command
@@ -37,9 +38,9 @@ pub fn run(command: &mut Command, input: &str) -> Result<String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(|| format!("cannot start {name}"))?;
+        .with_context(|| format!("failed to start {name}"))?;
     let mut stdin = child.stdin.take().expect("standard input is piped");
-    // A failed write is no error: some commands do not read their input. The exit status decides.
+    // Ignore write errors, since some commands never read stdin. Only the exit status matters.
     let _ = stdin.write_all(input.as_bytes());
     drop(stdin);
     let output = child.wait_with_output()?;
@@ -51,18 +52,20 @@ pub fn run(command: &mut Command, input: &str) -> Result<String> {
     Ok(printed)
 }
 
-/// A child process that is killed when this value is dropped or when this process ends.
+/// A child process that is killed on drop or when this process exits.
 #[derive(Debug)]
 pub struct Guarded {
     child: Child,
     lifeline: Child,
-    /// Notices of new output. In a mutex, so that tasks can share the child.
+    /// Signaled whenever the child writes output. The mutex makes `Guarded` shareable between tasks.
     output: Mutex<Receiver<()>>,
 }
 
 impl Guarded {
-    /// Starts the command and a watcher. The watcher kills the child when our end of a pipe closes, which the kernel
-    /// ensures however we end. The child's output is appended to the log file.
+    /// Spawns `command`, appending its output to `log`.
+    ///
+    /// A watchdog process kills the child when our end of a pipe closes, which the kernel guarantees no matter how this
+    /// process exits.
     pub fn spawn(command: &mut Command, log: &Path) -> Result<Self> {
         let name = format!("{command:?}");
         let log = File::options().create(true).append(true).open(log)?;
@@ -72,9 +75,9 @@ impl Guarded {
             .stdout(writer.try_clone()?)
             .stderr(writer)
             .spawn();
-        // The command holds the write ends of the pipe. They must be closed, so that the pipe ends with the child.
+        // Drop the command's copies of the write end so that the pipe reaches EOF when the child exits.
         command.stdout(Stdio::null()).stderr(Stdio::null());
-        let mut child = spawned.with_context(|| format!("cannot start {name}"))?;
+        let mut child = spawned.with_context(|| format!("failed to start {name}"))?;
         let lifeline = match lifeline(child.id()) {
             Ok(lifeline) => lifeline,
             Err(error) => {
@@ -90,12 +93,12 @@ impl Guarded {
         })
     }
 
-    /// The child's process id.
+    /// Returns the child's PID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits for output of the child, up to this timeout. Returns false if the child has ended.
+    /// Waits up to `timeout` for output. Returns `false` if the child has exited.
     pub fn wait_for_output(&self, timeout: Duration) -> bool {
         let output = self.output.lock().unwrap_or_else(PoisonError::into_inner);
         output.recv_timeout(timeout) != Err(RecvTimeoutError::Disconnected)
@@ -103,12 +106,12 @@ impl Guarded {
 
     /// Sends SIGTERM and waits for the exit status. Kills the child after the timeout.
     pub fn terminate(self, timeout: Duration) -> Result<ExitStatus> {
-        let pid = i32::try_from(self.child.id()).context("a process id fits into 31 bits")?;
+        let pid = i32::try_from(self.child.id()).context("PID out of range")?;
         kill(Pid::from_raw(pid), Signal::SIGTERM)?;
         self.wait(timeout)
     }
 
-    /// Waits for the exit status of a child that is about to end. Kills it after the timeout.
+    /// Waits for the child to exit on its own, killing it after `timeout`.
     pub fn wait(mut self, timeout: Duration) -> Result<ExitStatus> {
         let deadline = Instant::now() + timeout;
         while self.wait_for_output(deadline.saturating_duration_since(Instant::now())) {
@@ -123,7 +126,7 @@ impl Guarded {
 
 impl Drop for Guarded {
     fn drop(&mut self) {
-        // The watcher first: once the child is reaped, its process id may be reused.
+        // Stop the watchdog first, because the child's PID may be reused once it is reaped.
         let _ = self.lifeline.kill();
         let _ = self.lifeline.wait();
         let _ = self.child.kill();
@@ -136,12 +139,12 @@ fn lifeline(pid: u32) -> Result<Child> {
         .args(["-c", r#"read -r line; kill -KILL "$0""#, &pid.to_string()])
         .stdin(Stdio::piped())
         .spawn()
-        .context("cannot start sh")
+        .context("failed to start sh")
 }
 
-/// Copies output to the log until the pipe is closed, and sends a notice after each piece.
+/// Copies output to `log` on a background thread until EOF, signaling the returned channel after each chunk.
 fn copy_output(mut reader: PipeReader, mut log: File) -> Receiver<()> {
-    // Capacity 1 is enough: a notice only says that there is new output.
+    // The signals carry no data, so a capacity of one is enough.
     let (notice, output) = sync_channel(1);
     std::thread::spawn(move || {
         let mut buffer = [0; 8192];
@@ -153,7 +156,7 @@ fn copy_output(mut reader: PipeReader, mut log: File) -> Receiver<()> {
     output
 }
 
-/// The last lines of a log file, for error messages.
+/// Returns the last `count` lines of a log file, or an empty string if it cannot be read.
 pub fn last_lines(path: &Path, count: usize) -> String {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();

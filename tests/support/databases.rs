@@ -1,5 +1,7 @@
-//! Database servers for a whole test run. Starts one of each kind, prints `NAME=URL` for each and then an empty line.
-//! Stops them when standard input is closed.
+//! Runs the database servers shared by a whole test run.
+//!
+//! Starts one server of each kind, prints a `NAME=URL` line for each followed by an empty line, and stops the servers
+//! when stdin closes.
 
 use std::io::Read as _;
 
@@ -23,12 +25,12 @@ fn main() {
                 println!("{variable}={}", server.url());
                 servers.push(server);
             }
-            Ok(Err(error)) => eprintln!("{kind} does not start: {error:#}"),
-            Err(_) => eprintln!("{kind} does not start"),
+            Ok(Err(error)) => eprintln!("failed to start {kind}: {error:#}"),
+            Err(_) => eprintln!("failed to start {kind}"),
         }
     }
     println!();
-    // Standard input closes at the latest when the parent process ends.
+    // Stdin also closes if the parent dies, so the servers cannot outlive it.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
     drop(servers);
 }

@@ -1,4 +1,4 @@
-//! The project's Markdown documents, as far as tests look at them: code, links and headings.
+//! Extracts code, links and headings from the project's Markdown documents.
 
 use std::{
     fs,
@@ -8,51 +8,51 @@ use std::{
 use anyhow::{Context, Result};
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
-/// Directory of the manual's chapters in the repository.
+/// The manual's source directory, relative to the repository root.
 pub const CHAPTERS: &str = "web/manual/src";
 
-/// A part of a document.
+/// An element extracted from a Markdown document.
 #[derive(Debug)]
 pub struct Part {
-    /// Its first line, from 1.
+    /// The 1-based line number where the element starts.
     pub line: usize,
-    /// What it is.
+    /// The element's type.
     pub kind: Kind,
-    /// Its text without markup.
+    /// The content without markup, or the target for a link.
     pub text: String,
 }
 
-/// Kinds of parts.
+/// The Markdown elements that tests inspect.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A code block, with the words after its opening fence.
+    /// A code block with its info string, such as `sh package`.
     Block(String),
-    /// Commands that readers do not see: `<!-- test: COMMANDS -->`.
+    /// Test commands hidden from readers: `<!-- test: COMMANDS -->`.
     Hidden,
-    /// Code in a line of text.
+    /// An inline code span.
     Code,
-    /// The target of a link, or the source of an image.
+    /// A link target or image source.
     Link,
-    /// A heading.
+    /// A heading of any level.
     Heading,
 }
 
-/// Absolute path of a file in the repository.
+/// Resolves `path` against the repository root.
 pub fn repository(path: impl AsRef<Path>) -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests.parent().unwrap_or(tests).join(path)
 }
 
-/// The code blocks of one kind in a chapter of the manual, for example `blocks("install.md", "sh package")`.
+/// Returns a chapter's code blocks with the given info string, for example `blocks("install.md", "sh package")`.
 pub fn blocks(chapter: &str, kind: &str) -> Result<Vec<String>> {
     let kind = Kind::Block(kind.to_owned());
     let parts = read(&repository(CHAPTERS).join(chapter))?.into_iter();
     Ok(parts.filter(|part| part.kind == kind).map(|part| part.text).collect())
 }
 
-/// The parts of a document, in their order.
+/// Parses a Markdown file and returns its parts in document order.
 pub fn read(file: &Path) -> Result<Vec<Part>> {
-    let source = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let source = fs::read_to_string(file).with_context(|| format!("failed to read {}", file.display()))?;
     let (mut parts, mut gathered, mut info) = (Vec::new(), String::new(), String::new());
     for (event, range) in Parser::new_ext(&source, Options::ENABLE_TABLES).into_offset_iter() {
         let (kind, text) = match event {

@@ -1,4 +1,4 @@
-//! Metrics and warnings of running servers, and faults that cause warnings.
+//! Helpers for checking a running server's metrics and warnings, and for provoking warnings.
 
 use std::{
     io::{Read as _, Write as _},
@@ -16,17 +16,17 @@ use super::{
     process::{DOMAIN, Server},
 };
 
-/// Settings with which the automatic backup fails.
+/// Environment variables that make scheduled backups fail.
 pub const FAILING_BACKUP: [(&str, &str); 2] = [
     ("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1"),
     ("HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none"),
 ];
 
-/// Generous: some alerts fire only after a minute.
+/// Allows for alerts that take a minute to fire.
 const TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Makes a certificate that is valid for this many days. Returns the settings with which a server presents it.
+/// Generates a certificate valid for `days` days, and returns the environment variables that make a server use it.
 pub fn certificate_settings(directory: &Path, days: u32) -> Result<[(&'static str, String); 2]> {
     let words = format!(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days {days} -subj /CN={DOMAIN} \
@@ -43,7 +43,7 @@ pub fn certificate_settings(directory: &Path, days: u32) -> Result<[(&'static st
     ])
 }
 
-/// Waits until the series of a server add up to this value. `series` is the beginning of their lines in `/metrics`.
+/// Waits until the `/metrics` samples whose lines start with `series` sum to `expected`.
 pub fn until_metric(server: &Server, series: &str, expected: u32) -> Result<()> {
     until(|| {
         let page = scrape(server)?;
@@ -59,7 +59,7 @@ pub fn until_metric(server: &Server, series: &str, expected: u32) -> Result<()> 
     })
 }
 
-/// Waits until `hearth warning list` has one warning with this subject and these words in its message.
+/// Waits until `hearth warning list` shows exactly one warning for `subject` whose message contains `words`.
 pub fn until_warning(server: &Server, subject: &str, words: &str) -> Result<()> {
     until(|| {
         let printed = server.home().hearth(&["warning", "list", "--json"], "")?;
@@ -68,13 +68,13 @@ pub fn until_warning(server: &Server, subject: &str, words: &str) -> Result<()> 
         let found = about.filter(|warning| warning["message"].as_str().is_some_and(|text| text.contains(words)));
         ensure!(
             found.count() == 1,
-            "not one warning \"{subject}: {words}\" in {printed}"
+            "expected exactly one warning \"{subject}: {words}\" in {printed}"
         );
         Ok(())
     })
 }
 
-/// Repeats a check until it succeeds. Returns its last error after the timeout.
+/// Retries `check` until it succeeds, returning its last error on timeout.
 pub fn until<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
@@ -85,23 +85,23 @@ pub fn until<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
-/// The page `/metrics` of a server.
+/// Fetches a server's `/metrics` page.
 pub fn scrape(server: &Server) -> Result<String> {
     get(server.addresses().admin.context("admin.listen is empty")?, "/metrics")
 }
 
-/// A whole HTTP response.
+/// Sends a GET request and returns the raw response, including headers.
 fn request(address: SocketAddr, path: &str) -> Result<String> {
     let mut connection = TcpStream::connect(address)?;
     connection.set_read_timeout(Some(TIMEOUT))?;
-    // In HTTP/1.0 a body has no chunks, and ends with the connection.
+    // HTTP/1.0 avoids chunked encoding, so the body simply runs to EOF.
     connection.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
     let mut response = String::new();
     connection.read_to_string(&mut response)?;
     Ok(response)
 }
 
-/// The body of a successful HTTP response.
+/// Sends a GET request and returns the body, failing unless the status is 200.
 pub fn get(address: SocketAddr, path: &str) -> Result<String> {
     let response = request(address, path)?;
     let (head, body) = response.split_once("\r\n\r\n").context("the response has no body")?;
@@ -109,7 +109,7 @@ pub fn get(address: SocketAddr, path: &str) -> Result<String> {
     Ok(body.to_owned())
 }
 
-/// Waits until `/readyz` of a server has this HTTP status, and this status in its body.
+/// Waits until `/readyz` responds with the HTTP status `code` and reports `status` in its body.
 pub fn until_readiness(server: &Server, code: u16, status: &str) -> Result<()> {
     let address = server.addresses().admin.context("admin.listen is empty")?;
     until(|| {

@@ -1,4 +1,4 @@
-//! Tests that run in namespaces of their own. They need root.
+//! Runs tests in their own Linux namespaces. Requires root.
 
 use std::process::Command;
 
@@ -6,20 +6,20 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::child;
 
-/// Environment variable that is set for a test in a network namespace of its own.
+/// Environment variable that marks the re-executed test inside the namespace.
 const IN_OWN_NETWORK: &str = "TEST_IN_OWN_NETWORK";
 
-/// Runs the calling test again, in a new network namespace that has only loopback. `body` runs only there.
+/// Re-executes the calling test in a new, loopback-only network namespace, and runs `body` there.
 ///
-/// Code before the call runs twice, and reaches the machine's network the first time.
+/// Any code before this call runs twice, the first time with normal network access.
 pub fn in_own_network(body: impl FnOnce() -> Result<()>) -> Result<()> {
     in_namespaces(&[], body)
 }
 
-/// Like [`in_own_network`], and all processes and mounts of the test end with it.
+/// Like [`in_own_network`], but adds PID and mount namespaces so that no process or mount outlives the test.
 pub fn in_own_machine(body: impl FnOnce() -> Result<()>) -> Result<()> {
     let namespaces = ["--pid", "--kill-child", "--mount", "--mount-proc"];
-    // The shell stays process 1, and reaps orphans.
+    // Keep the shell as PID 1 so that it reaps orphans.
     let init = ["sh", "-c", "\"$@\"; exit", "init"];
     in_namespaces(&[namespaces, init].concat(), body)
 }
@@ -30,7 +30,7 @@ fn in_namespaces(arguments: &[&str], body: impl FnOnce() -> Result<()>) -> Resul
         return body();
     }
     let thread = std::thread::current();
-    let test = thread.name().context("the thread of a test has its name")?;
+    let test = thread.name().context("test thread has no name")?;
     let mut again = Command::new("unshare");
     again.arg("--net").args(arguments).arg(std::env::current_exe()?);
     again.args(["--exact", test, "--nocapture"]).env(IN_OWN_NETWORK, "1");

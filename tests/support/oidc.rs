@@ -1,6 +1,6 @@
-//! An OpenID provider with one client: `oidc_provider.mjs`, which Node.js runs.
+//! A test OpenID provider with one registered client, implemented by `oidc_provider.mjs` on Node.js.
 //!
-//! Its login page has the field `login` and a button. It asks for no password and no consent.
+//! The login page has only a `login` field and a submit button, with no password or consent step.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
@@ -13,19 +13,19 @@ use tempfile::NamedTempFile;
 use super::child::{self, Guarded};
 use super::{ports, tools};
 
-/// Name of the client, and audience of the tokens.
+/// The registered client's ID, which is also the token audience.
 pub const CLIENT_ID: &str = "hearth";
-/// Secret of the client.
+/// The secret that goes with `CLIENT_ID`.
 pub const CLIENT_SECRET: &str = "hearth-secret";
 
-/// Timeout for the start, and for one command.
+/// Timeout for startup and for each control command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval for checking the port.
+/// How often to poll the port during startup.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Lines of its log in errors.
+/// Number of log lines to include in errors.
 const LOG_LINES: usize = 40;
 
-/// A running provider.
+/// A running OpenID provider, killed on drop.
 #[derive(Debug)]
 pub struct Provider {
     process: Guarded,
@@ -34,7 +34,7 @@ pub struct Provider {
 }
 
 impl Provider {
-    /// Starts a provider without people. It redirects only to these URIs.
+    /// Starts a provider that has no users and allows only `redirect_uris`.
     pub fn start(redirect_uris: &[String]) -> Result<Self> {
         ensure!(!redirect_uris.is_empty(), "the client needs a redirect URI");
         let port = ports::free()?;
@@ -52,30 +52,30 @@ impl Provider {
         while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
             ensure!(
                 provider.process.wait_for_output(POLL_INTERVAL) && began.elapsed() < COMMAND_TIMEOUT,
-                "the provider does not listen:\n{}",
+                "the provider is not listening:\n{}",
                 provider.log()
             );
         }
         Ok(provider)
     }
 
-    /// The issuer's URL. For a browser, `localhost` is another site than 127.0.0.1.
+    /// Returns the issuer URL. It uses `localhost`, which browsers treat as cross-site from 127.0.0.1.
     pub fn issuer(&self) -> String {
         format!("http://localhost:{}", self.port)
     }
 
-    /// Adds a person, or replaces all claims except `sub`. The default for `preferred_username` is the name.
+    /// Adds a user, or replaces all their claims except `sub`. `preferred_username` defaults to `name`.
     pub fn set_person(&self, name: &str, claims: Value) -> Result<()> {
         let arguments = Value::from_iter([("name", Value::from(name)), ("claims", claims)]);
         self.control("set_person", &arguments).map(drop)
     }
 
-    /// Removes a person. The next person of this name gets another `sub`.
+    /// Removes a user. Adding the same name again assigns a new `sub`.
     pub fn remove_person(&self, name: &str) -> Result<()> {
         self.control("remove_person", &json!({ "name": name })).map(drop)
     }
 
-    /// A JWT access token (RFC 9068) with the person's claims, valid for an hour.
+    /// Issues a JWT access token (RFC 9068) with the user's claims, valid for one hour.
     pub fn access_token(&self, name: &str) -> Result<String> {
         self.control("access_token", &json!({ "name": name }))
     }
@@ -85,7 +85,7 @@ impl Provider {
         self.control("rotate_keys", &Value::Null).map(drop)
     }
 
-    /// Begins an outage: connections are closed without an answer. People, keys and tokens remain.
+    /// Simulates an outage by closing connections without responding. Users, keys and tokens are preserved.
     pub fn stop(&self) -> Result<()> {
         self.control("stop", &Value::Null).map(drop)
     }
@@ -95,7 +95,7 @@ impl Provider {
         self.control("restart", &Value::Null).map(drop)
     }
 
-    /// The last lines of the log, which has the reasons for refused requests.
+    /// Returns the tail of the provider's log, which explains rejected requests.
     pub fn log(&self) -> String {
         child::last_lines(self.log.path(), LOG_LINES)
     }

@@ -1,4 +1,4 @@
-//! A `hearth` process on free ports, with its own data directory.
+//! Runs `hearth` processes on ephemeral ports, each with its own data directory.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,32 +15,32 @@ use tempfile::TempDir;
 use super::child::{self, Guarded};
 use super::{ports, tools};
 
-/// Domain of these servers, for which they create a self-signed certificate.
+/// The test servers' domain, for which they generate a self-signed certificate.
 pub const DOMAIN: &str = "localhost";
 
-/// Timeout for a start. Allows for an unoptimised build, migrations and a busy machine.
+/// Startup timeout, allowing for a debug build, migrations and a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for one command.
+/// Timeout for a CLI command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for an orderly stop.
+/// Timeout for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval for checking the ready file.
+/// How often to poll for the ready file.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of log lines shown when a server does not start.
+/// Number of log lines to include in errors.
 const LOG_LINES: usize = 40;
 
-/// The files of a server, which survive a restart: data directory and configuration.
+/// A node's data directory and configuration, which persist across restarts.
 #[derive(Debug)]
 pub struct Home {
     directory: TempDir,
     environment: Vec<(String, String)>,
     wrapper: Vec<String>,
-    /// `None`: the program under test.
+    /// Overrides the binary under test.
     program: Option<PathBuf>,
 }
 
 impl Home {
-    /// An empty data directory with SQLite.
+    /// Creates an empty home configured for SQLite.
     pub fn new() -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("hearth-test.").tempdir()?;
         let url = format!("sqlite:{}", directory.path().join("data/hearth.db").display());
@@ -64,7 +64,7 @@ impl Home {
             ("HEARTH_HTTP__TLS_LISTEN", "127.0.0.1:0"),
             ("HEARTH_ADMIN__LISTEN", "127.0.0.1:0"),
             ("HEARTH_ADMIN__TLS_LISTEN", "127.0.0.1:0"),
-            // With the default iterations, password hashing would take much of the tests' time.
+            // The default iteration count would slow the tests down considerably.
             ("HEARTH_PROPERTIES__SASL__SCRAM_ITERATIONS", "4096"),
         ] {
             home = home.with(key, value);
@@ -72,7 +72,7 @@ impl Home {
         Ok(home)
     }
 
-    /// An empty data directory for server `n1`, `n2`, … of a cluster on this machine, with a database that they share.
+    /// Creates an empty home for node `n{number}` in a local cluster that shares `database`.
     pub fn in_cluster(number: usize, database: &str) -> Result<Self> {
         Ok(Self::new()?
             .with("HEARTH_DATABASE__URL", database)
@@ -81,7 +81,7 @@ impl Home {
             .with("HEARTH_CLUSTER__PORTS", &ports::free()?.to_string()))
     }
 
-    /// Changes a setting, for example `HEARTH_DATABASE__URL`.
+    /// Sets an environment variable, such as `HEARTH_DATABASE__URL`.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {
         self.environment.retain(|(known, _)| known != key);
@@ -89,39 +89,39 @@ impl Home {
         self
     }
 
-    /// Removes a setting.
+    /// Unsets an environment variable.
     #[must_use]
     pub fn without(mut self, key: &str) -> Self {
         self.environment.retain(|(known, _)| known != key);
         self
     }
 
-    /// Runs the server, but no other command, by way of this wrapper, for example `nsenter …`. The wrapper must replace
-    /// itself with the server.
+    /// Launches the server through a wrapper such as `nsenter …`, which must `exec` it. CLI commands are not wrapped.
     #[must_use]
     pub fn with_wrapper(mut self, wrapper: Vec<String>) -> Self {
         self.wrapper = wrapper;
         self
     }
 
-    /// Runs the server and all commands with this program, such as an earlier version; `None`: the one under test.
+    /// Uses a different binary, such as an earlier version, for the server and all commands. `None` selects the one
+    /// under test.
     #[must_use]
     pub fn with_program(mut self, program: Option<PathBuf>) -> Self {
         self.program = program;
         self
     }
 
-    /// The data directory.
+    /// Returns the path to the data directory, which may not exist yet.
     pub fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
-    /// The end of the log, over all runs of the server.
+    /// Returns the tail of the log, which spans restarts.
     pub fn log(&self) -> String {
         child::last_lines(&self.log_file(), LOG_LINES)
     }
 
-    /// Starts the server and waits until it listens.
+    /// Starts the server and waits until it is listening.
     pub fn start(self) -> Result<Server> {
         let ready = self.directory.path().join("ready.json");
         if ready.exists() {
@@ -129,7 +129,7 @@ impl Home {
         }
         let hearth = self.program()?;
         let mut words = self.wrapper.iter().map(AsRef::as_ref).chain([hearth.as_os_str()]);
-        let mut command = Command::new(words.next().expect("hearth at least"));
+        let mut command = Command::new(words.next().expect("argv always includes the binary"));
         command.args(words).arg("run").arg("--ready-file").arg(&ready);
         let process = Guarded::spawn(self.prepare(&mut command), &self.log_file())?;
         let listening = wait_for(&ready, &process);
@@ -141,28 +141,28 @@ impl Home {
         })
     }
 
-    /// Creates the database, for commands before the first start under test. Only a server does this, so one starts and
-    /// stops.
+    /// Creates the database so that commands can run before the test starts the server. Only the server creates
+    /// databases, so this starts and stops it once.
     pub fn with_database(self) -> Result<Self> {
         let (home, _) = self.start()?.stop()?;
         fs::remove_file(home.log_file())?;
         Ok(home)
     }
 
-    /// Runs another `hearth` command on this data directory. Returns its output.
+    /// Runs a `hearth` CLI command against this home with `input` on stdin, and returns its stdout.
     pub fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = child::bounded(self.program()?, COMMAND_TIMEOUT);
         child::run(self.prepare(command.args(arguments)), input)
     }
 
-    /// Runs a shell script on this data directory, with the path of the binary in `$HEARTH`.
+    /// Runs a shell script against this home, with the binary's path in `$HEARTH`.
     pub fn run_script(&self, script: &Path) -> Result<Output> {
         let mut command = child::bounded("sh", COMMAND_TIMEOUT);
         command.arg(script).env("HEARTH", self.program()?);
         Ok(self.prepare(&mut command).output()?)
     }
 
-    /// Creates an account.
+    /// Creates the account `name` on `DOMAIN`.
     pub fn add_account(&self, name: &str, password: &str) -> Result<()> {
         let address = format!("{name}@{DOMAIN}");
         self.hearth(
@@ -172,7 +172,7 @@ impl Home {
         Ok(())
     }
 
-    /// The log file, with the output of all runs of the server.
+    /// Returns the path to the log file, which every run of the server appends to.
     pub fn log_file(&self) -> PathBuf {
         self.directory.path().join("hearth.log")
     }
@@ -181,7 +181,7 @@ impl Home {
         self.program.clone().map_or_else(tools::hearth, Ok)
     }
 
-    /// Sets our settings and removes inherited ones.
+    /// Sets the working directory and replaces any inherited `HEARTH_*` variables with ours.
     fn prepare<'command>(&self, command: &'command mut Command) -> &'command mut Command {
         for (key, _) in std::env::vars_os() {
             if key.to_string_lossy().starts_with("HEARTH_") {
@@ -194,7 +194,7 @@ impl Home {
     }
 }
 
-/// A running server.
+/// A running `hearth` process, killed on drop.
 #[derive(Debug)]
 pub struct Server {
     // Dropped first, so that nothing writes to the home directory while it is deleted.
@@ -203,24 +203,24 @@ pub struct Server {
     addresses: Addresses,
 }
 
-/// Addresses on which a server listens.
+/// The socket addresses that a server is listening on.
 #[derive(Debug, Clone, Copy)]
 pub struct Addresses {
-    /// Clients, STARTTLS.
+    /// Client connections with STARTTLS.
     pub c2s: SocketAddr,
-    /// Clients, direct TLS.
+    /// Client connections with direct TLS.
     pub c2s_tls: SocketAddr,
-    /// Other servers, STARTTLS, if enabled.
+    /// Federation with STARTTLS, if enabled.
     pub s2s: Option<SocketAddr>,
-    /// Components, if enabled.
+    /// External components, if enabled.
     pub components: Option<SocketAddr>,
     /// WebSocket and BOSH without TLS, if enabled.
     pub http: Option<SocketAddr>,
     /// WebSocket and BOSH with TLS, if enabled.
     pub http_tls: Option<SocketAddr>,
-    /// Console and monitoring, if enabled.
+    /// Admin console and monitoring without TLS, if enabled.
     pub admin: Option<SocketAddr>,
-    /// Console with TLS, if enabled.
+    /// Admin console with TLS, if enabled.
     pub admin_tls: Option<SocketAddr>,
 }
 
@@ -230,22 +230,22 @@ impl Server {
         Home::new()?.start()
     }
 
-    /// Addresses on which the server listens.
+    /// Returns the listen addresses from the server's ready file.
     pub fn addresses(&self) -> Addresses {
         self.addresses
     }
 
-    /// The server's files and commands.
+    /// Returns the server's home, for accessing its files and running CLI commands.
     pub fn home(&self) -> &Home {
         &self.home
     }
 
-    /// Process id.
+    /// Returns the server's PID.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// Sends a signal to the process. After SIGSTOP, waits until all of its threads stand still.
+    /// Sends a signal to the process. For SIGSTOP, also waits until every thread has stopped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         kill(Pid::from_raw(i32::try_from(self.id())?), signal)?;
         while signal == Signal::SIGSTOP && !self.is_stopped()? {
@@ -263,10 +263,10 @@ impl Server {
         Ok(true)
     }
 
-    /// Path of the self-signed certificate.
+    /// Returns the path to the self-signed certificate.
     pub fn certificate(&self) -> Result<PathBuf> {
         let directory = self.home.data().join("certs");
-        let listing = fs::read_dir(&directory).with_context(|| format!("cannot list {}", directory.display()))?;
+        let listing = fs::read_dir(&directory).with_context(|| format!("failed to list {}", directory.display()))?;
         for entry in listing {
             let path = entry?.path();
             if fs::read_to_string(&path).is_ok_and(|text| text.contains("BEGIN CERTIFICATE")) {
@@ -276,19 +276,19 @@ impl Server {
         bail!("no certificate in {}", directory.display())
     }
 
-    /// Kills the server (SIGKILL). Its files remain.
+    /// Kills the server with SIGKILL and returns its home so that it can be restarted.
     pub fn kill(self) -> Home {
         drop(self.process);
         self.home
     }
 
-    /// Waits until the server has ended after a stop requested elsewhere.
+    /// Waits for the server to exit after a shutdown that was triggered elsewhere.
     pub fn wait(self) -> Result<(Home, ExitStatus)> {
         let status = self.process.wait(STOP_TIMEOUT)?;
         Ok((self.home, status))
     }
 
-    /// Sends SIGTERM and waits until the server has ended.
+    /// Sends SIGTERM and waits for the server to exit.
     pub fn stop(self) -> Result<(Home, ExitStatus)> {
         let status = self.process.terminate(STOP_TIMEOUT)?;
         Ok((self.home, status))
@@ -302,7 +302,7 @@ fn wait_for(ready: &Path, process: &Guarded) -> Result<Addresses> {
         if let Some(listening) = fs::read(ready).ok().and_then(|text| serde_json::from_slice(&text).ok()) {
             return addresses(&listening);
         }
-        ensure!(process.wait_for_output(POLL_INTERVAL), "the process ended");
+        ensure!(process.wait_for_output(POLL_INTERVAL), "the process exited");
         ensure!(Instant::now() < deadline, "not listening after {START_TIMEOUT:?}");
     }
 }

@@ -1,20 +1,20 @@
-//! Random numbers that can be repeated from a seed (SplitMix64).
+//! A seedable random number generator for reproducible tests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A random number generator.
+/// A SplitMix64 generator.
 #[derive(Debug)]
 pub struct Random {
     state: u64,
 }
 
 impl Random {
-    /// The generator with this seed.
+    /// Creates a generator whose output is fully determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// A seed from the current time.
+    /// Derives a seed from the current time.
     pub fn fresh_seed() -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         since.as_secs() ^ u64::from(since.subsec_nanos()) << 20
@@ -28,13 +28,13 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from 0 to `bound` - 1.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound.max(1)).unwrap_or(u64::MAX);
         usize::try_from(self.next() % bound).unwrap_or_default()
     }
 
-    /// An independent generator for another task.
+    /// Derives an independent generator for another task.
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())
     }

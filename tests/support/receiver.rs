@@ -1,4 +1,4 @@
-//! A program that gets webhooks and answers hooks.
+//! A mock endpoint for webhooks and policy hooks.
 
 use std::{
     collections::BTreeMap,
@@ -11,29 +11,30 @@ use std::{
 use anyhow::Result;
 use serde_json::Value;
 
-/// An HTTP server on this machine.
+/// A local HTTP server that records the requests it handles.
 pub struct Receiver {
-    /// Its address.
+    /// The URL to configure as the hook's target.
     pub url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
 
-/// A request.
+/// A recorded HTTP request.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Its headers, by their names in lower case.
+    /// Header values, keyed by lowercase name.
     pub headers: BTreeMap<String, String>,
-    /// Its body.
+    /// The raw JSON body.
     pub body: String,
-    /// Status of the answer.
+    /// The status code that the receiver responded with.
     pub status: u16,
 }
 
-/// Status and body of an answer. Without one, the connection is closed.
+/// A response status and body, or `None` to close the connection without responding.
 pub type Answer = Option<(u16, String)>;
 
 impl Receiver {
-    /// Starts it. `answer` gets the JSON of each request, in a thread of its own. A redirect leads back to the receiver.
+    /// Starts a receiver that passes each request's JSON body to `answer`, using one thread per connection. Redirects
+    /// point back to the receiver.
     pub fn start(answer: impl Fn(&Value) -> Answer + Send + Sync + 'static) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (url, requests) = (format!("http://{}/secret-path", listener.local_addr()?), Arc::default());
@@ -47,13 +48,13 @@ impl Receiver {
         Ok(Self { url, requests })
     }
 
-    /// The requests that were answered so far.
+    /// Returns the requests that have received a response so far.
     #[must_use]
     pub fn requests(&self) -> Vec<Request> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The events in the requests that were answered with success.
+    /// Returns the events from all accepted requests, with batches flattened.
     #[must_use]
     pub fn events(&self) -> Vec<Value> {
         let taken = self.requests().into_iter().filter(|request| request.status < 300);

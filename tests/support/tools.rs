@@ -1,19 +1,19 @@
-//! Paths of the programs that tests need.
+//! Locates the binaries and tools that tests depend on.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use testenv::{Prerequisite, programs};
 
-/// Build directory of this test binary, for example `target/debug`.
+/// Returns this test binary's build directory, such as `target/debug`.
 fn build_directory() -> Result<PathBuf> {
-    let test = std::env::current_exe().context("the test binary has a path")?;
+    let test = std::env::current_exe().context("failed to locate the test binary")?;
     // target/debug/deps/clients-0123456789abcdef
-    let directory = test.ancestors().nth(2).context("test binaries are in target/*/deps")?;
+    let directory = test.ancestors().nth(2).context("test binary is not in target/*/deps")?;
     Ok(directory.to_path_buf())
 }
 
-/// The `hearth` binary: `HEARTH_BIN`, or the one in this test's build directory.
+/// Returns the `hearth` binary named by `HEARTH_BIN`, or else the one in this test's build directory.
 pub fn hearth() -> Result<PathBuf> {
     let path = match std::env::var_os("HEARTH_BIN") {
         Some(path) => PathBuf::from(path),
@@ -25,7 +25,7 @@ pub fn hearth() -> Result<PathBuf> {
     )
 }
 
-/// An example of this package, from this test's build directory.
+/// Returns the path to one of this package's compiled examples.
 pub fn example(name: &str) -> Result<PathBuf> {
     let path = build_directory()?.join("examples").join(name);
     present(
@@ -36,25 +36,25 @@ pub fn example(name: &str) -> Result<PathBuf> {
     )
 }
 
-/// The Python interpreter that has the client libraries.
+/// Returns the Python interpreter that has the client libraries installed.
 pub fn python() -> Result<PathBuf> {
     Prerequisite::Python.require()?;
     installed("python/bin/python")
 }
 
-/// The directory with `node` and `node_modules`.
+/// Returns the directory containing `node` and `node_modules`.
 pub fn javascript() -> Result<PathBuf> {
     Prerequisite::JavaScript.require()?;
     installed("clients")
 }
 
-/// A file that `cargo xtask test` has installed under `target/tools`.
+/// Returns the path to a file that `cargo xtask test` installed under `target/tools`.
 pub fn installed(name: impl AsRef<Path>) -> Result<PathBuf> {
     const HINT: &str = "run `cargo xtask test [--full]`, which installs the test tools";
     present(programs::tools_directory().context(HINT)?.join(name), HINT)
 }
 
-/// A source file of this package.
+/// Resolves `name` against this package's source directory.
 pub fn source(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
 }

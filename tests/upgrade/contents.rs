@@ -1,7 +1,7 @@
-//! What people keep in a server: put there and looked for as they do it, by commands and a chat client.
+//! Populates a server with typical data and verifies it, using only the CLI and client protocols.
 //!
-//! The saved databases must pass `check` for years, so nothing that it looks for expires. Something new can be checked
-//! only in the databases of the versions that have it.
+//! Saved databases must keep passing `check` for years, so none of the data may expire. A check for a new feature can
+//! only run against databases from versions that have it.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use protocol::Element;
@@ -15,7 +15,7 @@ const PASSWORD: &str = "star-crossed-lovers";
 const ROOM: &str = "garden@conference.localhost";
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 const UPLOAD: &str = "urn:xmpp:http:upload:0";
-/// Not ASCII, and not in the Basic Multilingual Plane.
+/// Includes non-ASCII characters, one of them outside the Basic Multilingual Plane.
 const GREETING: &str = "Grüße, 罗密欧 🌹";
 
 const COMMANDS: &[&str] = &[
@@ -37,7 +37,7 @@ const COMMANDS: &[&str] = &[
     "component add gateway.localhost",
 ];
 
-/// Commands, and what they print.
+/// Commands paired with text that their output must contain.
 const LISTS: &[(&str, &str)] = &[
     ("host list", "capulet.example"),
     ("admin list", "juliet@localhost"),
@@ -51,7 +51,7 @@ const LISTS: &[(&str, &str)] = &[
     ("component list", "gateway.localhost"),
 ];
 
-/// Fills an empty server.
+/// Populates an empty server with the test data.
 pub(crate) async fn fill(server: &Server) -> Result<()> {
     for name in ["juliet", "romeo", "tybalt"] {
         server.home().add_account(name, PASSWORD)?;
@@ -65,7 +65,7 @@ pub(crate) async fn fill(server: &Server) -> Result<()> {
         "token add monitor --owner juliet@localhost --role read-only --json",
     )?;
     let token: serde_json::Value = serde_json::from_str(&token)?;
-    let token = token["token"].as_str().context("a token")?;
+    let token = token["token"].as_str().context("no token in output")?;
 
     let (mut juliet, mut romeo) = (log_in(server, "juliet").await?, log_in(server, "romeo").await?);
     juliet.send("<presence type='subscribe' to='romeo@localhost'/>").await;
@@ -96,7 +96,7 @@ pub(crate) async fn fill(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a server has all that [`fill`] has put there, and takes new data.
+/// Checks that a server still has everything [`fill`] created, and that it accepts new data.
 pub(crate) async fn check(server: &Server) -> Result<()> {
     for (command, expected) in LISTS {
         contains(&run(server, command)?, expected)?;
@@ -105,13 +105,13 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
     for (to, query, expected) in [
         (None, "<query xmlns='jabber:iq:roster'/>", "subscription='to'"),
         (None, "<query xmlns='jabber:iq:roster'/>", "Household"),
-        // The server can make this password only if it can decrypt its secret.
+        // Generating this password requires decrypting the stored secret.
         (Some(DOMAIN), "<services xmlns='urn:xmpp:extdisco:2'/>", "password="),
     ] {
         contains(&ask(&mut juliet, "get", to, query).await?.to_xml(), expected)?;
     }
     let token = check_accounts_and_room(server, juliet).await?;
-    let api = server.addresses().admin.context("a listener")?;
+    let api = server.addresses().admin.context("no admin listener")?;
     let request = format!("GET /api/v1/accounts HTTP/1.1\r\nHost: {api}\r\nAuthorization: Bearer {token}");
     contains(&http(api, &request, "").await?.body, "romeo")?;
 
@@ -120,7 +120,7 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Restores the accounts and the room from the server's only backup, one by one, and checks them.
+/// Restores the accounts and the room individually from the server's only backup, then checks them.
 pub(crate) async fn restore_one_by_one(server: &Server) -> Result<()> {
     until(|| run(server, "backup status").map(drop))?;
     for address in ["juliet@localhost", "tybalt@localhost", ROOM] {
@@ -136,9 +136,9 @@ pub(crate) async fn restore_one_by_one(server: &Server) -> Result<()> {
         .map(drop)
 }
 
-/// Checks the data that belongs to single accounts and rooms. Returns the API token in Juliet's notes.
+/// Checks per-account and per-room data, and returns the API token from Juliet's private storage.
 async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<String> {
-    ensure!(log_in(server, "tybalt").await.is_err(), "the lock is gone");
+    ensure!(log_in(server, "tybalt").await.is_err(), "the account lock was lost");
     let keys = format!("<pubsub xmlns='{PUBSUB}'><items node='keys'/></pubsub>");
     for (query, expected) in [
         ("<query xmlns='jabber:iq:roster'/>", "My Romeo"),
@@ -149,9 +149,9 @@ async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<
         contains(&ask(&mut juliet, "get", None, query).await?.to_xml(), expected)?;
     }
     juliet.available().await;
-    contains(&juliet.message().await.to_xml(), GREETING).context("the offline message")?;
+    contains(&juliet.message().await.to_xml(), GREETING).context("checking the offline message")?;
     ask(&mut juliet, "set", None, "<query xmlns='urn:xmpp:mam:2'/>").await?;
-    contains(&received(&mut juliet).await, GREETING).context("the archive")?;
+    contains(&received(&mut juliet).await, GREETING).context("checking the archive")?;
     let room = enter_room(&mut juliet).await + &received(&mut juliet).await;
     contains(&room, "Roses").and(contains(&room, "By any other name"))?;
 
@@ -159,14 +159,14 @@ async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<
     let notes = ask(&mut juliet, "get", None, notes).await?;
     let notes = notes.find("query", "jabber:iq:private");
     let note = |name| notes?.find("notes", "notes")?.get(name);
-    let (file, token) = note("file").zip(note("token")).context("the private notes")?;
-    let web = server.addresses().http.context("a listener")?;
+    let (file, token) = note("file").zip(note("token")).context("private notes are missing")?;
+    let web = server.addresses().http.context("no HTTP listener")?;
     let download = format!("GET {file} HTTP/1.1\r\nHost: {web}");
-    contains(&http(web, &download, "").await?.body, GREETING).context("the file")?;
+    contains(&http(web, &download, "").await?.body, GREETING).context("checking the uploaded file")?;
     Ok(token.to_owned())
 }
 
-/// Uploads a file. Returns the path of its address.
+/// Uploads a file and returns its download path.
 async fn upload(server: &Server, client: &mut Client) -> Result<String> {
     let size = GREETING.len();
     let request = format!("<request xmlns='{UPLOAD}' filename='letter.txt' size='{size}'/>");
@@ -175,14 +175,14 @@ async fn upload(server: &Server, client: &mut Client) -> Result<String> {
         let url = answer.find("slot", UPLOAD)?.find(name, UPLOAD)?.get("url")?;
         url.get(url.find("/upload/")?..)
     };
-    let (put, get) = path("put").zip(path("get")).context("a slot")?;
-    let web = server.addresses().http.context("a listener")?;
+    let (put, get) = path("put").zip(path("get")).context("no upload slot")?;
+    let web = server.addresses().http.context("no HTTP listener")?;
     let stored = http(web, &format!("PUT {put} HTTP/1.1\r\nHost: {web}"), GREETING).await?;
     ensure!(stored.status == 201, "{}", stored.head);
     Ok(get.to_owned())
 }
 
-/// Enters the room. Returns the message with its subject, which comes last.
+/// Joins the room and returns the subject message, which completes the join.
 async fn enter_room(client: &mut Client) -> String {
     client.send(join(&format!("{ROOM}/juliet"))).await;
     let subject = client.receive(|stanza| stanza.to_xml().contains("<subject")).await;
@@ -191,7 +191,7 @@ async fn enter_room(client: &mut Client) -> String {
 
 async fn log_in(server: &Server, name: &str) -> Result<Client> {
     let account = format!("{name}@{DOMAIN}").parse()?;
-    let refused = |error: Element| anyhow!("{name} is refused: {}", error.to_xml());
+    let refused = |error: Element| anyhow!("{name} failed to log in: {}", error.to_xml());
     let connect = Connect::DirectTls(server.addresses().c2s_tls);
     let stream = connect.log_in(&account, PASSWORD).await.map_err(refused)?;
     stream.bind("balcony").await.map_err(refused)
@@ -212,6 +212,6 @@ fn run(server: &Server, command: &str) -> Result<String> {
 }
 
 fn contains(text: &str, expected: &str) -> Result<()> {
-    ensure!(text.contains(expected), "{expected:?} is missing in {text}");
+    ensure!(text.contains(expected), "{expected:?} not found in {text}");
     Ok(())
 }

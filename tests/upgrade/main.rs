@@ -1,11 +1,11 @@
-//! Filled databases of earlier versions, which every later version must open.
+//! Checks that populated databases from earlier versions still work.
 //!
-//! Each folder in `databases/` is named after the version that made it. It has a database of each kind, and a backup.
-//! These files are never changed. To add those of a release, run its program in this test:
+//! Each directory in `databases/` is named after the version that created it, and holds one database of each kind plus
+//! a backup. Never modify these files. To add a set for a new release, run this with the release's binary:
 //!
 //! `HEARTH_SAVE_DATABASES=0.2.0 cargo xtask test todays_contents`
 //!
-//! `cluster/rolling.rs` upgrades a running cluster.
+//! See `cluster/rolling.rs` for rolling upgrades of a live cluster.
 
 mod contents;
 mod deprecated_names;
@@ -21,7 +21,7 @@ use testkit::databases::{self, Kind, TestDatabase};
 use tests::support::process::Home;
 use tests::support::{child, tools};
 
-/// The key for the secrets in these databases.
+/// The encryption key used by the saved databases.
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const BACKUP: &str = "backup.tar.gz";
 
@@ -92,8 +92,8 @@ async fn a_server_that_is_too_old_for_its_database_says_so_and_is_not_restarted(
     let upgrade = "INSERT INTO schema_versions VALUES (900, 0); \
                    INSERT INTO schema_checksums VALUES (900, 'a', 900, '77.0.0')";
     database.execute(upgrade).await?;
-    let refusal = format!("{:#}", home.hearth(&["run"], "").err().context("it has run")?);
-    // The systemd unit does not restart after this status.
+    let refusal = format!("{:#}", home.hearth(&["run"], "").err().context("the server started unexpectedly")?);
+    // This exit status stops systemd from restarting the service.
     ensure!(refusal.contains("exit status: 2"), "{refusal}");
     ensure!(refusal.contains("Run Hearth 77.0.0 or newer"), "{refusal}");
     Ok(())
@@ -136,13 +136,13 @@ async fn open_saved(kind: Kind) -> Result<()> {
     Ok(())
 }
 
-/// Creates a database from the files that a version has saved.
+/// Creates a test database from a version's saved files.
 async fn load(kind: Kind, saved: &Path) -> Result<TestDatabase> {
     let database = databases::fresh(kind).await?;
     let file = saved.join(file_name(kind));
     if kind == Kind::Sqlite {
         let copy = sqlite_path(&database)?;
-        fs::create_dir_all(copy.parent().context("a directory")?)?;
+        fs::create_dir_all(copy.parent().context("database path has no parent")?)?;
         fs::copy(file, copy)?;
     } else {
         database.execute(&fs::read_to_string(file)?).await?;
@@ -153,7 +153,7 @@ async fn load(kind: Kind, saved: &Path) -> Result<TestDatabase> {
 fn saved_versions() -> Result<Vec<PathBuf>> {
     let folders = fs::read_dir(tools::source("upgrade/databases"))?;
     let folders = folders.map(|folder| Ok(folder?.path())).collect::<Result<Vec<_>>>()?;
-    ensure!(!folders.is_empty(), "no databases are saved");
+    ensure!(!folders.is_empty(), "no saved databases found");
     Ok(folders)
 }
 
@@ -171,13 +171,13 @@ fn file_name(kind: Kind) -> &'static str {
 }
 
 fn sqlite_path(database: &TestDatabase) -> Result<&Path> {
-    database.url().strip_prefix("sqlite:").map(Path::new).context("a file")
+    database.url().strip_prefix("sqlite:").map(Path::new).context("not a SQLite URL")
 }
 
-/// Saves the database of a stopped server, with the database's own tools.
+/// Saves a stopped server's database using the database's native tools.
 fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Result<()> {
     let file = folder.join(file_name(kind));
-    ensure!(!file.exists(), "{} exists, and is never changed", file.display());
+    ensure!(!file.exists(), "{} already exists and must not be overwritten", file.display());
     fs::create_dir_all(folder)?;
     let (start, dump) = match kind {
         Kind::Sqlite => {
@@ -196,8 +196,8 @@ fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Resu
             )
         }
         Kind::Mysql => {
-            let (name, socket) = database.url().split_once("?socket=").context("a socket")?;
-            let name = name.rsplit('/').next().context("a name")?;
+            let (name, socket) = database.url().split_once("?socket=").context("database URL has no socket")?;
+            let name = name.rsplit('/').next().context("database URL has no name")?;
             let arguments = ["--compact", "--hex-blob", "--user=root", "--socket", socket, name];
             let dump = child::run(
                 Command::new(testenv::Prerequisite::MariaDb.program("mariadb-dump")?).args(arguments),
@@ -206,7 +206,7 @@ fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Resu
             ("SET foreign_key_checks = 0;\n", dump)
         }
     };
-    // Comments, and commands for the terminal programs of the databases.
+    // Strip comments and client meta-commands.
     let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "/*"].iter().any(|start| line.starts_with(start));
     let statements: String = dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect();
     Ok(fs::write(file, format!("{start}{statements}"))?)

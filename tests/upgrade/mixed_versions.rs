@@ -1,6 +1,6 @@
 //! This version and 0.1.0 never serve the same database, whichever starts first.
 //!
-//! The default tier replays what 0.1.0 writes to the server registry. To run the real program:
+//! The default tier replays 0.1.0's writes to the node registry. To test against the real binary, run:
 //!
 //! `cargo xtask soak --from a5b0e247 mixed_versions`
 
@@ -27,11 +27,12 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
         for status in [STANDALONE, MEMBER] {
             let message = refusal_during_heartbeats(&database, kind, status).await?;
             ensure!(message.contains("old-node runs Hearth 0.1.0"), "{message}");
-            // systemd retries after this status.
+            // systemd restarts the service after this exit status.
             ensure!(message.contains("exit status: 1"), "{message}");
         }
 
-        // A suspended server looks like a crashed one, so the administrator must confirm that it has exited.
+        // A suspended node is indistinguishable from a crashed one, so the administrator must confirm that it has
+        // exited.
         let silence = "UPDATE cluster_node SET heartbeat_at = heartbeat_at - 60000";
         database.execute(silence).await?;
         if !matches!(kind, Kind::Sqlite) {
@@ -41,11 +42,11 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
             database.execute(confirmation).await?;
         }
         let migrated = database.execute("DELETE FROM clock_corrections").await;
-        ensure!(migrated.is_err(), "{kind}: a rejected start has changed the schema");
+        ensure!(migrated.is_err(), "{kind}: a rejected start changed the schema");
 
         home(&database)?.start().context(kind)?.stop()?;
         if matches!(kind, Kind::Sqlite) {
-            // A server that resumes in another data directory blocks further starts.
+            // If the old node wakes up in another data directory, it blocks further starts.
             refusal_during_heartbeats(&database, kind, STANDALONE).await?;
         }
     }
@@ -128,15 +129,15 @@ async fn refusal_during_heartbeats(database: &TestDatabase, kind: Kind, status: 
     }
 }
 
-/// Runs a server that must fail and explain the offline upgrade. Returns its error.
+/// Runs a server that must fail with offline upgrade instructions, and returns its error message.
 fn refusal(home: &Home) -> Result<String> {
-    let error = home.hearth(&["run"], "").err().context("it has run")?;
+    let error = home.hearth(&["run"], "").err().context("the server started unexpectedly")?;
     let message = format!("{error:#}");
     ensure!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
     Ok(message)
 }
 
-/// SQL for the database's clock, in Unix milliseconds.
+/// Returns a SQL expression for the database's current time in Unix milliseconds.
 fn now(kind: Kind) -> &'static str {
     match kind {
         Kind::Sqlite => "unixepoch() * 1000",

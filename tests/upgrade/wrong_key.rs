@@ -1,5 +1,5 @@
-//! A backup that Hearth 0.1.0 made on a node with the wrong encryption key. It has the account `juliet`, and
-//! `mail.password` encrypted with [`SECRET_KEY`].
+//! Tests a backup that Hearth 0.1.0 created on a node with the wrong encryption key. The backup contains the account
+//! `juliet`, and `mail.password` encrypted with [`SECRET_KEY`].
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A chat room with profanity.
+//! The MUC steps of the profanity story.
 
 use anyhow::Result;
 
@@ -6,7 +6,7 @@ use super::Profanity;
 
 pub(super) const ROOM: &str = "garden@conference.localhost";
 
-/// Juliet creates a room. Romeo reads what she has said, answers, changes his nickname, and is kicked.
+/// Runs the steps: Juliet creates a room, then Romeo reads the history, replies, changes his nickname and is kicked.
 pub(super) fn check(juliet: &mut Profanity, romeo: &mut Profanity) -> Result<()> {
     create(juliet)?;
     juliet.type_line("What is in a name?")?;
@@ -22,7 +22,7 @@ pub(super) fn check(juliet: &mut Profanity, romeo: &mut Profanity) -> Result<()>
     romeo.expect("by juliet, reason: Enough!")
 }
 
-/// Creates the room, with the default configuration.
+/// Creates the room and accepts the default configuration.
 pub(super) fn create(owner: &mut Profanity) -> Result<()> {
     owner.type_line(&format!("/join {ROOM}"))?;
     owner.expect("Room locked, requires configuration.")?;

@@ -1,4 +1,4 @@
-//! A chat room over two servers of a cluster: Romeo uses profanity, and Juliet slixmpp (`slixmpp/room.py`).
+//! A room that spans a two-node cluster. Romeo uses profanity and Juliet uses slixmpp (`slixmpp/room.py`).
 
 use std::thread;
 
@@ -13,7 +13,7 @@ use crate::test_server::{ROMEO_PASSWORD, Security, TestServer};
 async fn a_room_outlives_one_of_its_two_servers() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
     let [first, second] = TestServer::start_cluster(Security::StartTls, database.url())?;
-    // Juliet waits for him, so both of his clients are ready before she comes.
+    // Start both of Romeo's clients up front so that Juliet's script is not kept waiting.
     let mut here = Profanity::start(&first, "romeo")?;
     let mut there = Profanity::start(&second, "romeo")?;
     here.log_in(ROMEO_PASSWORD)?;
@@ -22,17 +22,17 @@ async fn a_room_outlives_one_of_its_two_servers() -> Result<()> {
     here.expect_reply(&["It is the east."])?;
     thread::scope(|scope| {
         let script = scope.spawn(|| second.run_script(slixmpp::script("room.py")?));
-        let romeo = step("talk in a room of two servers", || talk(&mut here))
+        let romeo = step("chat in a room across two nodes", || talk(&mut here))
             .and_then(|()| {
-                // Kills it.
+                // Dropping the handle kills the node.
                 drop(first);
-                step("come back at the other server", || come_back(&mut there))
+                step("rejoin on the surviving node", || come_back(&mut there))
             })
             .map_err(|error| second.explain(error));
         let juliet = script
             .join()
-            .map_err(|_| anyhow!("the thread of the script panicked"))?;
-        // If one of them fails, the other one waits in vain.
+            .map_err(|_| anyhow!("script thread panicked"))?;
+        // A failure on one side makes the other time out, so report both errors.
         if let Err(error) = &juliet {
             println!("{error:#}");
         }
@@ -48,7 +48,7 @@ fn talk(romeo: &mut Profanity) -> Result<()> {
 
 fn come_back(romeo: &mut Profanity) -> Result<()> {
     romeo.log_in(ROMEO_PASSWORD)?;
-    // She has seen that he is gone.
+    // Juliet sends this message once she has seen Romeo leave.
     romeo.expect("<< chat message: juliet@localhost")?;
     romeo.type_line(&format!("/join {}", room::ROOM))?;
     romeo.expect("juliet: Wherefore art thou?")?;

@@ -1,4 +1,4 @@
-//! The story with tokio-xmpp, step by step. Stops at the first step that fails and names it.
+//! The interop story for tokio-xmpp. Stops at the first failing step and reports its name.
 
 mod session;
 mod wire;
@@ -30,10 +30,10 @@ fn story() -> Result<()> {
     let juliet_password = std::env::var("JULIET_PASSWORD")?;
     let romeo_password = std::env::var("ROMEO_PASSWORD")?;
 
-    step("a wrong password is refused", || {
+    step("reject a wrong password", || {
         Session::expect_login_refused("romeo", &format!("not {romeo_password}"))
     })?;
-    let (mut juliet, mut romeo) = step("log in by SCRAM", || {
+    let (mut juliet, mut romeo) = step("log in with SCRAM", || {
         Ok((
             Session::go_online("juliet", &juliet_password)?,
             Session::go_online("romeo", &romeo_password)?,
@@ -41,14 +41,14 @@ fn story() -> Result<()> {
     })?;
     step("add a contact", || add_contact(&mut romeo, &mut juliet))?;
     step("accept a contact", || accept_contact(&mut juliet, &mut romeo))?;
-    let mut romeo = step("presence comes and goes", || {
+    let mut romeo = step("exchange presence updates", || {
         let away = Presence::available().with_show(Show::Away);
         romeo.send(away)?;
         juliet.expect_presence(&romeo, &Type::None, |presence| presence.show == Some(Show::Away))?;
         come_back(romeo, &romeo_password, &mut juliet)
     })?;
     step("chat both ways", || chat(&mut romeo, &mut juliet))?;
-    let romeo = step("an offline message arrives with its stamp", || {
+    let romeo = step("receive an offline message with a delay stamp", || {
         offline(romeo, &romeo_password, &mut juliet)
     })?;
     let juliet = step("change the password", || {
@@ -101,7 +101,7 @@ fn accept_contact(juliet: &mut Session, romeo: &mut Session) -> Result<()> {
     Ok(())
 }
 
-/// Romeo logs out and in again. Juliet sees both.
+/// Logs Romeo out and back in, checking that Juliet sees both presence changes.
 fn come_back(romeo: Session, password: &str, juliet: &mut Session) -> Result<Session> {
     leave(romeo, juliet)?;
     let mut romeo = Session::go_online("romeo", password)?;
@@ -120,10 +120,10 @@ fn leave(romeo: Session, juliet: &mut Session) -> Result<()> {
 fn chat(romeo: &mut Session, juliet: &mut Session) -> Result<()> {
     romeo.say(juliet.address().into(), "Shall I speak at this? 🌹 <&>")?;
     let received = juliet.expect_message("Shall I speak at this? 🌹 <&>")?;
-    juliet.say(received.from.context("a message has a sender")?, "Ay me!")?;
+    juliet.say(received.from.context("message has no sender")?, "Ay me!")?;
     let answer = romeo.expect_message("Ay me!")?;
     let late = answer.payloads.iter().any(|payload| payload.name() == "delay");
-    ensure!(!late, "a message that was delivered at once carries a delay stamp");
+    ensure!(!late, "unexpected delay stamp on a live message");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! A tokio-xmpp session for one user. Tests can wait for the stanzas that it receives.
+//! A blocking wrapper around a tokio-xmpp client that lets tests wait for specific stanzas.
 
 use std::future::Future;
 use std::time::Duration;
@@ -23,11 +23,13 @@ use crate::wire;
 /// Timeout for one expected stanza or reply.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A logged-in client with its own runtime: the library retries a login as long as its runtime exists.
+/// A logged-in client. Each has its own runtime because the library keeps retrying a failed login until the runtime is
+/// dropped.
 pub(crate) struct Session {
     runtime: Runtime,
     client: Client,
     address: BareJid,
+    /// Received stanzas that no expectation has matched yet.
     kept: Vec<Stanza>,
 }
 
@@ -36,8 +38,8 @@ impl Session {
         let variable = |name| std::env::var(name).with_context(|| format!("{name} is not set"));
         let address = BareJid::new(&format!("{name}@{}", variable("XMPP_DOMAIN")?))?;
         let server = DnsConfig::addr(&format!("{}:{}", variable("XMPP_HOST")?, variable("XMPP_PORT")?));
-        // COMPAT(tokio-xmpp, 6.0.0): in a runtime with several threads, a stanza that arrives while another one is
-        // being sent is noticed only with the next one.
+        // COMPAT(tokio-xmpp, 6.0.0): on a multi-threaded runtime, a stanza that arrives during a send goes unnoticed
+        // until the next one arrives.
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let security = variable("XMPP_SECURITY")?;
         let client = runtime.block_on(async {
@@ -54,7 +56,8 @@ impl Session {
         })
     }
 
-    /// Logs in, requests the roster and sends presence. Asserts the expected kind of TLS, and SCRAM.
+    /// Logs in, fetches the roster and sends initial presence. Asserts that the client used SCRAM and the expected TLS
+    /// mode.
     pub(crate) fn go_online(name: &str, password: &str) -> Result<Self> {
         let mark = wire::mark();
         let mut session = Self::connect(name, password)?;
@@ -65,25 +68,25 @@ impl Session {
         let direct = std::env::var("XMPP_SECURITY")? == "direct";
         ensure!(
             wire::find(mark, "<starttls").is_none() == direct,
-            "connected with the wrong kind of TLS"
+            "connected with the wrong TLS mode"
         );
         let auth = wire::find(mark, "<auth ").context("no authentication was seen")?;
-        ensure!(auth.contains("SCRAM-"), "not authenticated by SCRAM: {auth}");
+        ensure!(auth.contains("SCRAM-"), "expected SCRAM authentication: {auth}");
         println!("{}", auth.split('>').next().unwrap_or_default());
         session.roster()?;
         session.send(Presence::available())?;
         Ok(session)
     }
 
-    /// Tries a wrong password. The server must answer `not-authorized`.
+    /// Logs in with a wrong password and expects `not-authorized`.
     pub(crate) fn expect_login_refused(name: &str, password: &str) -> Result<()> {
         let mark = wire::mark();
         let session = Self::connect(name, password)?;
-        // The library reports a refusal only in its log.
+        // The library reports authentication failures only in its log.
         let refusal = within(&session.runtime, wire::wait_for(mark, "Failed to connect"))?;
         ensure!(
             refusal.contains("NotAuthorized"),
-            "a wrong password was answered with: {refusal}"
+            "unexpected response to a wrong password: {refusal}"
         );
         Ok(())
     }
@@ -115,7 +118,7 @@ impl Session {
         };
         let answer = self
             .request(IqRequest::Get(query.into()))?
-            .context("a roster request is answered by a roster")?;
+            .context("roster response has no payload")?;
         Ok(Roster::try_from(answer)?.items)
     }
 
@@ -187,7 +190,7 @@ impl Session {
         })
     }
 
-    /// Returns the first matching stanza and removes it from the kept ones.
+    /// Waits for the first matching stanza and consumes it. Other stanzas stay buffered.
     fn expect<T>(&mut self, what: &str, wanted: impl Fn(&Stanza) -> Option<T>) -> Result<T> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -206,7 +209,7 @@ impl Session {
             match event {
                 Ok(Some(Event::Stanza(stanza))) => self.receive(stanza)?,
                 other => bail!(
-                    "{} waited for {what}, got {other:?}; kept: {:?}",
+                    "{} expected {what}, got {other:?}; unmatched stanzas: {:?}",
                     self.address,
                     self.kept
                 ),
@@ -214,7 +217,7 @@ impl Session {
         }
     }
 
-    /// Answers a roster push (RFC 6121 §2.1.6) and keeps all other stanzas.
+    /// Acknowledges roster pushes (RFC 6121 §2.1.6) and buffers all other stanzas.
     fn receive(&mut self, stanza: Stanza) -> Result<()> {
         match stanza {
             Stanza::Iq(Iq::Set { id, .. }) => self.send(Iq::Result {
@@ -234,7 +237,7 @@ impl Session {
         let answer = within(&self.runtime, async { self.client.send_iq(None, request).await.await })??;
         match answer {
             IqResponse::Result(payload) => Ok(payload),
-            IqResponse::Error(error) => bail!("the request was answered with {error:?}"),
+            IqResponse::Error(error) => bail!("request failed: {error:?}"),
         }
     }
 }
@@ -242,5 +245,5 @@ impl Session {
 fn within<F: Future>(runtime: &Runtime, future: F) -> Result<F::Output> {
     runtime
         .block_on(async { timeout(TIMEOUT, future).await })
-        .context("the server took too long")
+        .context("timed out waiting for the server")
 }

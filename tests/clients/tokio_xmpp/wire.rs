@@ -1,4 +1,4 @@
-//! Records the log of tokio-xmpp: all stanzas sent and received, and the reasons of failed logins.
+//! Captures tokio-xmpp's log, which contains all stanzas sent and received and the reasons for login failures.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -31,24 +31,24 @@ fn lines() -> MutexGuard<'static, Vec<String>> {
     LINES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Starts recording.
+/// Installs the capturing logger.
 pub(crate) fn record() {
     if log::set_logger(&Wire).is_ok() {
         log::set_max_level(LevelFilter::Trace);
     }
 }
 
-/// Number of recorded lines, as a start for later searches.
+/// Returns the current log position, from which later searches can start.
 pub(crate) fn mark() -> usize {
     lines().len()
 }
 
-/// The first line after the mark that contains this text.
+/// Returns the first line after `mark` that contains `text`.
 pub(crate) fn find(mark: usize, text: &str) -> Option<String> {
     lines().iter().skip(mark).find(|line| line.contains(text)).cloned()
 }
 
-/// Waits for the first line after the mark that contains this text.
+/// Waits for the first line after `mark` that contains `text`.
 pub(crate) async fn wait_for(mark: usize, text: &str) -> String {
     loop {
         let new_line = NEW_LINE.notified();
@@ -59,7 +59,7 @@ pub(crate) async fn wait_for(mark: usize, text: &str) -> String {
     }
 }
 
-/// All recorded lines.
+/// Returns all captured lines.
 pub(crate) fn transcript() -> String {
     lines().join("\n")
 }

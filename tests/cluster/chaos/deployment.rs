@@ -53,7 +53,7 @@ impl Processes {
         lift_limits(&fleet)?;
         // Push notifications must not leave the machine.
         fleet.run(1, &["property", "set", "s2s.enabled", "false"])?;
-        // All devices share one address, and those of revoked accounts keep trying to log in.
+        // All devices share one IP address, and those of revoked accounts keep trying to log in.
         fleet.run(
             1,
             &["property", "set", "connections.trusted", "127.0.0.1,10.201.0.0/16"],

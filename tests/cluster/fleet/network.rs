@@ -1,4 +1,4 @@
-//! Servers on a private network, each on a machine of its own.
+//! Fleets on a private network, where each node runs on its own simulated machine.
 
 use anyhow::{Context as _, Result};
 use testkit::databases;
@@ -8,7 +8,7 @@ use super::{Fleet, Node, home};
 use crate::net::{Net, Peer};
 
 impl Fleet {
-    /// Creates servers on a private network, each of them and the database with its own address. Does not start them.
+    /// Creates stopped nodes on a private network. Each node and the database get their own IP address.
     pub(crate) fn prepare_on_network(count: usize) -> Result<Self> {
         let net = block_in_place(|| Net::start(count))?;
         let url = net.database_url();
@@ -29,39 +29,39 @@ impl Fleet {
         })
     }
 
-    /// Starts servers on a private network that form one cluster, and makes these users contacts of each other.
+    /// Starts a cluster on a private network and creates the given users as mutual contacts.
     pub(crate) async fn start_cluster_on_network(count: usize, people: &[&str]) -> Result<Self> {
         let mut fleet = Self::prepare_on_network(count)?;
         fleet.begin(people).await?;
         Ok(fleet)
     }
 
-    /// Starts all servers, forms a cluster and creates accounts that are contacts of each other.
+    /// Starts all nodes, creates the given users as mutual contacts and forms the cluster.
     pub(crate) async fn begin(&mut self, people: &[&str]) -> Result<()> {
         self.start_all()?;
         self.add_accounts(people)?;
         self.form_cluster(people).await
     }
 
-    /// Cuts the power of a machine: its connections get neither data nor a reset.
+    /// Simulates a power loss: the node's connections go silent without a TCP reset.
     pub(crate) fn power_off(&mut self, number: usize) -> Result<()> {
         self.net()?.unplug(number)?;
         self.kill(number);
         Ok(())
     }
 
-    /// Restores the power of a machine and starts its server.
+    /// Reconnects the machine and restarts its node.
     pub(crate) fn power_on(&mut self, number: usize) -> Result<()> {
         block_in_place(|| self.net()?.plug(number))?;
         self.restart(number)
     }
 
-    /// Cuts all connections between these servers and the others.
+    /// Partitions the nodes in `side` from the rest.
     pub(crate) fn partition(&self, side: &[usize]) -> Result<()> {
         self.each_across(side, Net::cut)
     }
 
-    /// Restores these connections.
+    /// Undoes `partition`.
     pub(crate) fn heal_partition(&self, side: &[usize]) -> Result<()> {
         self.each_across(side, Net::heal)
     }
@@ -75,14 +75,13 @@ impl Fleet {
         Ok(())
     }
 
-    /// The private network.
     pub(crate) fn net(&self) -> Result<&Net> {
-        self.net.as_ref().context("the servers have no private network")
+        self.net.as_ref().context("fleet has no private network")
     }
 
-    /// The database on that network.
+    /// Returns the database server on the private network.
     pub(crate) fn database(&mut self) -> Result<&mut databases::Server> {
         let net = self.net.as_mut();
-        Ok(net.context("the database is another's")?.database())
+        Ok(net.context("fleet does not own its database server")?.database())
     }
 }

@@ -1,4 +1,4 @@
-//! One server of a fleet, running or not.
+//! A single node of a fleet and its process state.
 
 use std::{fs, path::Path};
 
@@ -11,18 +11,18 @@ use crate::from_env;
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) state: ServerState,
-    /// True if the server's view of the cluster may differ from the others'.
+    /// Whether the node is exempt from membership checks because its view may differ from its peers'.
     pub(super) is_excluded: bool,
 }
 
 pub(super) enum ServerState {
     Running(Box<Server>),
     Stopped(Home),
-    /// During a start or a stop, and after a failed start.
+    /// Placeholder during a start or stop, which remains if the start fails.
     Changing,
 }
 
-/// Configuration of every server.
+/// Returns the base configuration for a node that uses the database at `url`.
 pub(super) fn home(number: usize, url: &str) -> Result<Home> {
     let home = Home::new()?
         .with("HEARTH_DATABASE__URL", url)
@@ -58,11 +58,11 @@ impl Node {
         }
     }
 
-    /// Copies the log to `directory`. Returns the path of the copy and the end of the log.
+    /// Copies the log to `directory` and returns a report with the copy's path and last lines.
     pub(super) fn keep_log(&self, home: &Home, directory: &Path) -> Result<String> {
         let copy = directory.join(&self.name).with_extension("log");
         fs::create_dir_all(directory)?;
-        fs::copy(home.log_file(), &copy).context("the server has no log")?;
-        Ok(format!("{} ends:\n{}", copy.display(), home.log()))
+        fs::copy(home.log_file(), &copy).context("failed to copy the node's log")?;
+        Ok(format!("tail of {}:\n{}", copy.display(), home.log()))
     }
 }

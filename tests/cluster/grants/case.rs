@@ -39,7 +39,7 @@ pub(super) struct Case {
     hook: Receiver,
     /// Resource of the witness's latest login.
     round: String,
-    /// Number of questions to the hook before that login.
+    /// Number of hook requests received before that login.
     earlier_questions: usize,
 }
 
@@ -57,7 +57,7 @@ impl Case {
 
         let xmpp = Xmpp::new(world.addresses.c2s_tls, &jid);
         let fast_token = xmpp.request_token().await?;
-        let stream = async || xmpp.with_token(&fast_token).await?.context("a new token is refused");
+        let stream = async || xmpp.with_token(&fast_token).await?.context("new token was rejected");
         let mut session = stream().await?;
         ensure!(bind(&mut session, "older").await);
         hibernate(stream().await?).await?;
@@ -124,7 +124,7 @@ impl Case {
         self.earlier_questions = self.hook.requests().len();
     }
 
-    /// Tries a grant. `sessions` are the full JIDs that the node has.
+    /// Returns whether a grant is still usable. `sessions` holds the full JIDs of all current sessions.
     pub(super) async fn works(&mut self, world: &World, kind: GrantKind, sessions: &[String]) -> Result<bool> {
         let id = self.account.id;
         let accounts = world.storage.accounts();
@@ -141,7 +141,7 @@ impl Case {
             GrantKind::Role => world.storage.administrators().role(id).await?.is_some(),
             GrantKind::ApiToken => self.api.get("/api/v1/hosts")?.is_accepted()?,
             GrantKind::ScopedToken => self.scoped_api.get("/api/v1/feeds/rooms/events")?.is_accepted()?,
-            // Administrators get no reset emails, so this reads the state. The tests of `ops` cover the emails.
+            // Administrators get no reset emails, so check the stored state instead. The `ops` tests cover the emails.
             GrantKind::RecoveryAddress => {
                 let is_unlocked = accounts.get(id).await?.is_some_and(|it| it.lock.is_none());
                 is_unlocked && accounts.recovery_address(id).await?.is_some_and(|it| !it.is_suspended)
@@ -160,8 +160,8 @@ impl Case {
     }
 }
 
-/// Creates an owner with a device password and a web chat password. The account is linked to a backend of its own
-/// name, which is not configured, so its local password applies.
+/// Creates an owner with a device password and a web client password. The account is linked to an unconfigured backend
+/// named after it, so its local password applies.
 async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
     let name = jid.local().context("no localpart")?;
     let line = format!("{}\n", json!({ "jid": jid.as_str(), "password": PASSWORD }));
@@ -193,7 +193,7 @@ async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
     Ok(account)
 }
 
-/// Stores a confirmed address and a pending one, whose token hash is the account ID.
+/// Stores one confirmed and one pending recovery email address, using the account ID as the token hash.
 async fn add_recovery_addresses(world: &World, account: &Account) -> Result<()> {
     let hash = account.id.get().to_be_bytes();
     let request = RecoveryChange::Request {

@@ -1,4 +1,4 @@
-//! Minimal clients that tell a refusal from a temporary failure, which must not pass for a revocation.
+//! Minimal clients that distinguish rejections from temporary failures, which must not be mistaken for revocations.
 
 use std::{
     io::{Read as _, Write as _},
@@ -39,7 +39,7 @@ impl Xmpp {
         let request = format!("<request-token xmlns='{}' mechanism='{FAST}'/>", ns::FAST);
         let initial = format!("\0{}\0{PASSWORD}", self.name);
         let login = self.authenticate("PLAIN", initial.as_bytes(), &request).await?;
-        let (_, success) = login.context("the password is refused")?;
+        let (_, success) = login.context("password was rejected")?;
         let token = success.find("token", ns::FAST).and_then(|token| token.get("token"));
         Ok(token.context("no token")?.to_owned())
     }
@@ -85,7 +85,7 @@ pub(super) async fn bind(wire: &mut Wire, resource: &str) -> bool {
     answer.is_some_and(|answer| answer.get("type") == Some("result"))
 }
 
-/// Sends XML and returns the next element with this name; `None` if the stream ends first.
+/// Sends `xml` and returns the next element called `name`, or `None` if the stream closes first.
 pub(super) async fn exchange(wire: &mut Wire, xml: &str, name: &str) -> Option<Element> {
     wire.send(xml).await;
     loop {
@@ -100,7 +100,7 @@ pub(super) async fn exchange(wire: &mut Wire, xml: &str, name: &str) -> Option<E
 /// An HTTP client with a fixed credential.
 pub(super) struct Http {
     address: SocketAddr,
-    /// A header line, or nothing.
+    /// A complete header line, or empty for anonymous requests.
     credential: String,
 }
 

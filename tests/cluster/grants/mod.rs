@@ -1,7 +1,8 @@
-//! The revocation matrix: grant kind × event × the place where the event happens.
+//! The revocation matrix: grant kind × event × where the event originates.
 //!
-//! Each event has its own owner, who holds every kind of grant at one node. One more owner is the control, to whom
-//! nothing happens. Events that have no command are committed by this process, which notifies no node.
+//! Each event targets a separate owner account that holds every kind of grant on one node. One further owner is left
+//! untouched as the control. Events without a CLI command are committed directly by the test process, so no node is
+//! notified of them.
 
 mod case;
 mod clients;
@@ -18,14 +19,14 @@ use tokio::time::{Instant, sleep};
 use crate::{TIMEOUT, fleet::Fleet};
 use case::Case;
 
-/// The node at which the grants are used.
+/// The node on which the grants are used.
 const HOLDER: usize = 1;
 /// The host that gets disabled.
 const SECOND_HOST: &str = "second.test";
 /// An ordinary user, whose logins trigger the webhooks and hooks.
 const WITNESS: &str = "witness";
 
-/// Where the events happen, as seen from [`HOLDER`].
+/// The origin of the events, relative to [`HOLDER`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     SameNode,
@@ -61,7 +62,7 @@ async fn policy_holds_for_commands_on_a_stopped_server() -> Result<()> {
     Box::pin(check(Place::StoppedServer, Kind::Postgres)).await
 }
 
-/// Whether a grant must still work after an event. This is written independently of [`GrantKind::after`].
+/// Returns whether a grant must still work after an event. Deliberately independent of [`GrantKind::after`].
 fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
     use RevocationEvent::*;
 
@@ -88,7 +89,8 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
         GrantKind::RecoveryConfirmation => 19,
     };
     let Some(event) = event else { return true };
-    // `+` survives. The groups are streams, devices, cookies, role and tokens, links, integrations, and recovery.
+    // `+` means the grant survives. Column groups: streams, devices, cookies, role and tokens, links, integrations,
+    // recovery.
     #[rustfmt::skip]
     let row = match event {
         PasswordChanged        => "--- ---- -- +++ -++ +++ --",
@@ -143,7 +145,7 @@ async fn check(place: Place, kind: Kind) -> Result<()> {
     }
     for case in &cases {
         let caused = world.cause(case, writer).await;
-        caused.with_context(|| format!("causing {:?}", case.event))?;
+        caused.with_context(|| format!("triggering {:?}", case.event))?;
     }
     if place == Place::OtherNodeDuringPause {
         world.fleet.resume(HOLDER)?;
@@ -180,7 +182,7 @@ impl World {
         .await?;
 
         let mut fleet = Fleet::prepare_on(url, size)?;
-        // However slow the machine is, no timeout must be what ends a stream.
+        // Streams must be closed by revocation and never by a timeout, however slow the machine is.
         fleet.set(HOLDER, "HEARTH_PROPERTIES__C2S__NEGOTIATION_SECS", "300")?;
         // Every probe of a revoked credential is a failed login from this machine.
         fleet.set(HOLDER, "HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "1000")?;
@@ -246,9 +248,9 @@ impl World {
         Ok(())
     }
 
-    /// Waits until the node has caught up, then tries every grant and describes each cell that is not as expected.
+    /// Waits for the node to catch up, then probes every grant and describes each cell that differs from the matrix.
     async fn wrong_cells(&self, cases: &mut [Case], is_after: bool) -> Result<Vec<String>> {
-        /// Grants that follow the database with a delay, and that can be observed without side effects.
+        /// Grants that are revoked asynchronously and can be probed without side effects.
         const DELAYED: [GrantKind; 4] = [
             GrantKind::Session,
             GrantKind::DetachedSession,
@@ -272,7 +274,7 @@ impl World {
     }
 
     async fn probe(&self, cases: &mut [Case], kinds: &[GrantKind], is_after: bool) -> Result<Vec<String>> {
-        // Other nodes adopt the hibernating sessions of a paused one, so this lists those of the whole cluster.
+        // Peers adopt a paused node's hibernating sessions, so collect sessions from the whole cluster.
         let mut sessions = Vec::new();
         for node in self.fleet.active() {
             sessions.extend(self.fleet.sessions(node)?);
@@ -280,7 +282,8 @@ impl World {
         let mut wrong = Vec::new();
         for case in cases {
             for &kind in kinds {
-                // A stream binds only once. Beforehand, the control is that its twins have become the two sessions.
+                // A stream can bind only once, so it is probed only after the event. The two sessions bound from
+                // identical streams serve as the control.
                 if kind == GrantKind::UnboundStream && !is_after {
                     continue;
                 }

@@ -1,4 +1,5 @@
-//! ACME in a cluster: one server orders, any server answers the challenge, and all use the certificate.
+//! ACME in a cluster: the leader orders the certificate, any node can serve the challenge, and all nodes use the
+//! result.
 
 use std::time::{Duration, Instant};
 
@@ -19,14 +20,14 @@ use crate::{
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// True if this server is the cluster's senior.
+/// Returns whether `server` lists the node called `name` as the leader.
 fn is_senior(server: &Server, name: &str) -> Result<bool> {
     let nodes: Value = serde_json::from_str(&server.home().hearth(&["cluster", "nodes", "--json"], "")?)?;
-    let mut nodes = nodes.as_array().context("a list")?.iter();
+    let mut nodes = nodes.as_array().context("node list is not an array")?.iter();
     Ok(nodes.any(|node| node["name"] == name && node["senior"] == true))
 }
 
-/// Waits until a server uses the certificate with this fingerprint.
+/// Waits until a node serves the certificate with the given fingerprint.
 fn wait_for_certificate(authority: &Authority, server: &Server, print: &str) -> Result<()> {
     let began = Instant::now();
     while authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)? != print {
@@ -52,7 +53,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
     until(&mut owner, "/cluster", "2 members", JOIN_TIMEOUT)?;
     let senior = usize::from(!is_senior(&fleet.servers[0], "n1")?);
 
-    // The authority can reach only the server that does not order.
+    // The CA can reach only the follower, which does not place the order.
     let pebble = Pebble::start(&authority, ports[1 - senior], json!({}))?;
     let before: Vec<String> = fleet
         .servers
@@ -68,7 +69,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
         TIMEOUT,
     )?;
     wait_for_certificate(&authority, &fleet.servers[1], &print)?;
-    ensure!(pebble.issued()? == 1, "one order for all servers: {}", pebble.log()?);
+    ensure!(pebble.issued()? == 1, "expected one order for the whole cluster: {}", pebble.log()?);
     let ordered: Vec<bool> = fleet
         .servers
         .iter()
@@ -76,7 +77,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
         .collect();
     ensure!(ordered[senior] && !ordered[1 - senior], "{ordered:?}");
 
-    // A server that joins later gets the certificate too.
+    // A node that joins later also gets the certificate.
     let late = fleet.start_another(3, |home| home.with("HEARTH_TLS__TRUST", &root))?;
     wait_for_certificate(&authority, &late, &print)?;
     let mut there = Browser::new(late.addresses().admin.unwrap());
@@ -84,7 +85,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
     there.get("/certificates").says(200, "ordered through ACME");
     there.get(PAGE).says(200, "acme.listen").says(200, "valid until");
 
-    // A server that is stopped while an administrator imports another certificate for all of them.
+    // A node that is down during a cluster-wide import picks the certificate up on restart.
     until(&mut owner, "/cluster", "3 members", JOIN_TIMEOUT)?;
     let (away, _) = late.stop()?;
     until(&mut owner, "/cluster", "2 members", JOIN_TIMEOUT)?;

@@ -1,4 +1,4 @@
-//! Certificates ordered by ACME from a real test authority.
+//! Tests for ACME certificate issuance against a real test CA.
 
 mod cluster;
 mod pebble;
@@ -24,7 +24,7 @@ const PAGE: &str = "/certificates/acme";
 /// URL of Pebble's terms of service.
 const TERMS: &str = "data:text/plain,Do%20what%20thou%20wilt";
 
-/// A server that trusts `authority` and answers challenges on this port.
+/// Starts a server that trusts `authority` and, if `port` is given, serves HTTP-01 challenges on it.
 fn fixture(authority: &Authority, port: Option<u16>) -> Result<Fixture> {
     let mut home = fixture::home()?.with("HEARTH_TLS__TRUST", authority.root().to_str().unwrap());
     if let Some(port) = port {
@@ -33,7 +33,7 @@ fn fixture(authority: &Authority, port: Option<u16>) -> Result<Fixture> {
     Fixture::over(home, None)
 }
 
-/// Enables ACME on its page.
+/// Enables ACME through the admin console.
 #[track_caller]
 fn enable_acme(owner: &mut Browser, directory: &str) {
     let fields = [("directory", directory), ("terms", TERMS), ("agreed", "yes")];
@@ -43,7 +43,8 @@ fn enable_acme(owner: &mut Browser, directory: &str) {
     );
 }
 
-/// Waits until the server presents another certificate for a host. Returns its fingerprint.
+/// Waits until the server presents a certificate for `host` whose fingerprint differs from `before`, and returns the
+/// new fingerprint.
 fn wait_for_new_certificate(
     authority: &Authority,
     at: SocketAddr,
@@ -62,7 +63,7 @@ fn wait_for_new_certificate(
     }
 }
 
-/// The status of a host, as the API returns it.
+/// Extracts one host's entry from the API's ACME status.
 fn host_status(status: &Value, host: &str) -> Value {
     let hosts = status["hosts"].as_array().unwrap();
     hosts.iter().find(|one| one["host"] == host).unwrap().clone()
@@ -111,16 +112,16 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     }
     ensure!(
         authority.served_fingerprint(console, DOMAIN)? == print,
-        "the console uses the same certificate"
+        "the admin console must serve the same certificate"
     );
     let rooms = format!("conference.{DOMAIN}");
     owner
         .get(&format!("/certificates/host/{DOMAIN}"))
         .says(200, &print)
         .says(200, &rooms);
-    ensure!(pebble.issued()? == 2, "one certificate per host: {}", pebble.log()?);
+    ensure!(pebble.issued()? == 2, "expected one certificate per host: {}", pebble.log()?);
 
-    // The audit log has who agreed, and to what.
+    // The audit log records who agreed to which terms.
     owner.get("/audit?act=acme").says(200, "acme.agree").says(200, TERMS);
 
     // The private key is in a file readable only by the server's user, and encrypted in the database.
@@ -137,7 +138,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
         }
     }
 
-    // An immediate renewal on request.
+    // Renew on demand.
     owner
         .post(PAGE, &format!("/certificates/host/{DOMAIN}/order"), &[])
         .confirms(
@@ -147,11 +148,11 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     let next = wait_for_new_certificate(&authority, clients, DOMAIN, &print, TIMEOUT)?;
     ensure!(pebble.issued()? == 3, "{}", pebble.log()?);
 
-    // Without the key for secrets, nothing can be ordered until the data encrypted with it is deleted.
+    // Without the encryption key, nothing can be ordered until the data encrypted with it is deleted.
     let secret_key_file = fixture.server.home().data().join("secret.key");
     ensure!(fixture.hearth(&["certificate", "delete-unreadable"])?.trim() == "deleted: 0");
 
-    // Disabling ACME keeps the certificates, also after a restart.
+    // Disabling ACME keeps the certificates, even across a restart.
     owner.post(PAGE, "/certificates/acme/off", &[]).confirms(
         PAGE,
         "Certificates are no longer ordered automatically. Existing certificates are kept.",
@@ -170,7 +171,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     let forgotten = server.home().hearth(&["certificate", "delete-unreadable"], "")?;
     ensure!(
         forgotten.trim() == "deleted: 3",
-        "two certificates and an account: {forgotten}"
+        "expected two certificates and one account: {forgotten}"
     );
     wait_for_new_certificate(&authority, clients, DOMAIN, &next, TIMEOUT)?;
     Ok(())
@@ -239,7 +240,7 @@ fn a_certificate_is_renewed_before_it_expires() -> Result<()> {
     enable_acme(&mut owner, &pebble.directory());
     let first = wait_for_new_certificate(&authority, clients, DOMAIN, &before, TIMEOUT)?;
     let second = wait_for_new_certificate(&authority, clients, DOMAIN, &first, TIMEOUT)?;
-    // The certificates are valid for seconds only. None of them was in use after its end.
+    // Each certificate is valid for only a few seconds, and none may be served after it expires.
     wait_for_new_certificate(&authority, clients, DOMAIN, &second, TIMEOUT)?;
     let log = fixture.server.home().log();
     ensure!(!log.contains("has expired"), "{log}");
@@ -274,8 +275,7 @@ fn a_short_lived_certificate_is_no_warning_while_its_renewal_is_not_late() -> Re
 fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
     let (authority, port) = (Authority::new()?, ports::free()?);
     let pebble = Pebble::start(&authority, port, json!({ "domainBlocklist": [OTHER] }))?;
-    // Nothing answers challenges here, so the authority cannot validate the first host. It rejects the second one by
-    // name.
+    // Without a challenge listener, the CA cannot validate the first host. The second is on its blocklist.
     let fixture = fixture(&authority, None)?;
     let clients = fixture.server.addresses().c2s_tls;
     let owner = fixture.program("owner", &["owner"]);
@@ -317,7 +317,7 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
     assert_eq!(
         authority.served_fingerprint(clients, DOMAIN)?,
         print,
-        "a failed order does not replace a working certificate"
+        "a failed order must not replace a working certificate"
     );
     let mut browser = fixture.logged_in("owner");
     browser.get(PAGE).says(200, "failed").says(200, "next try");
@@ -331,7 +331,7 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
     let checked = checked.unwrap_or_else(|error| format!("{error:#}"));
     assert!(checked.contains("acme.listen is empty"), "{checked}");
 
-    // After fixing the cause, an administrator can order again at once.
+    // After fixing the cause, an administrator can retry immediately.
     owner.post(&format!("/certificates/{OTHER}/order"), &json!({})).is(204);
     let began = Instant::now();
     while host_status(&owner.get("/acme").json(), OTHER)["failures"] != 2 {
@@ -361,7 +361,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
         std::thread::sleep(POLL_INTERVAL);
     }
     let fixture = fixture(&authority, None)?;
-    // The authority's own reason is shown, from the first request on.
+    // The CA's own error is shown, even for the very first request.
     let closed = format!("https://localhost:{port}/closed");
     let refused = fixture.hearth(&[
         "certificate",
@@ -374,7 +374,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     ]);
     let told = format!("{:#}", refused.unwrap_err());
     ensure!(told.contains("unauthorized: this directory is closed"), "{told}");
-    // This authority has no terms to agree to.
+    // This CA has no terms of service.
     let directory = format!("https://localhost:{port}/dir");
     fixture.hearth(&[
         "certificate",
@@ -393,7 +393,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     let wait = host.next_at.unwrap().as_microsecond() - host.failed_at.unwrap().as_microsecond();
     assert!((7_195_000_000..=7_205_000_000).contains(&wait), "{host:?}");
 
-    // An order on request does not override the authority's waiting time.
+    // A manual order does not override the delay that the CA requested.
     let refused = fixture.hearth(&["certificate", "acme", "order", DOMAIN]).unwrap_err();
     assert!(format!("{refused:#}").contains("accepts no new order"), "{refused:#}");
     let off = fixture.hearth(&["certificate", "acme", "order", OTHER]).unwrap_err();
@@ -401,7 +401,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
         format!("{off:#}").contains("no certificates are ordered for this host"),
         "{off:#}"
     );
-    // A changed property causes a new check of all hosts.
+    // Changing a property triggers a recheck of all hosts.
     fixture.hearth(&["property", "set", "acme.contact", "admin@example.org"])?;
     until(&mut owner, "/properties/acme.contact", "admin@example.org", TIMEOUT)?;
     let orders = fs::read_to_string(path("busy.log"))?.matches("/newOrder").count();

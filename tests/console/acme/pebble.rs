@@ -1,5 +1,5 @@
-//! Pebble, the ACME test authority of Let's Encrypt (RFC 8555). It validates every challenge, rejects 5 % of all
-//! nonces, and randomises whatever the standard leaves open.
+//! Runs Pebble, Let's Encrypt's test CA for ACME (RFC 8555). Pebble validates every challenge, rejects 5% of nonces and
+//! randomizes whatever the standard leaves unspecified.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -20,15 +20,15 @@ use crate::fixture::{POLL_INTERVAL, TIMEOUT};
 pub(super) struct Pebble {
     folder: TempDir,
     address: SocketAddr,
-    /// API of its DNS server.
+    /// Socket address of the DNS server's management API.
     manage_names: SocketAddr,
     _names: Guarded,
     _process: Guarded,
 }
 
 impl Pebble {
-    /// Starts Pebble, which connects to this port to validate challenges. `more` is added to its configuration. Its own
-    /// certificate is issued by `authority`.
+    /// Starts Pebble, which validates challenges against `http_port` and serves a certificate issued by `authority`.
+    /// `more` is merged into its configuration.
     pub(super) fn start(authority: &Authority, http_port: u16, more: Value) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let path = |name: &str| folder.path().join(name);
@@ -46,8 +46,9 @@ impl Pebble {
             "tlsPort": tls?,
         });
         let more: Map<String, Value> = serde_json::from_value(more)?;
-        pebble.as_object_mut().expect("an object").extend(more);
+        pebble.as_object_mut().expect("configuration is a JSON object").extend(more);
         fs::write(path("pebble.json"), json!({ "pebble": pebble }).to_string())?;
+
         let names = Guarded::spawn(
             Command::new("pebble-challtestsrv").args([
                 "-http01=",
@@ -67,6 +68,7 @@ impl Pebble {
                 .env("PEBBLE_VA_NOSLEEP", "1"),
             &path("pebble.log"),
         )?;
+
         let pebble = Self {
             address: (Ipv4Addr::LOCALHOST, listen).into(),
             manage_names: (Ipv4Addr::LOCALHOST, manage_names).into(),
@@ -76,13 +78,13 @@ impl Pebble {
         };
         let began = Instant::now();
         while TcpStream::connect(pebble.address).is_err() {
-            ensure!(began.elapsed() < TIMEOUT, "pebble does not listen: {}", pebble.log()?);
+            ensure!(began.elapsed() < TIMEOUT, "pebble is not listening: {}", pebble.log()?);
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(pebble)
     }
 
-    /// Lets the resolution of a name fail, so that nobody can validate it.
+    /// Makes DNS lookups for `name` return SERVFAIL, so that it cannot be validated.
     pub(super) fn hide(&self, name: &str) {
         let body = json!({ "host": format!("{name}.") }).to_string();
         let request = format!(
@@ -92,12 +94,12 @@ impl Pebble {
         assert_eq!(exchange(self.manage_names, request.as_bytes()).status, 200);
     }
 
-    /// URL of the ACME directory.
+    /// Returns the ACME directory URL.
     pub(super) fn directory(&self) -> String {
         format!("https://localhost:{}/dir", self.address.port())
     }
 
-    /// Output so far.
+    /// Returns Pebble's output so far.
     pub(super) fn log(&self) -> Result<String> {
         Ok(fs::read_to_string(self.log_file())?)
     }
@@ -106,7 +108,7 @@ impl Pebble {
         self.folder.path().join("pebble.log")
     }
 
-    /// Number of issued certificates.
+    /// Returns the number of certificates issued so far.
     pub(super) fn issued(&self) -> Result<usize> {
         Ok(self.log()?.matches("Issued certificate serial").count())
     }

@@ -1,5 +1,4 @@
-//! Groups, accounts' data and hosts by API: creating, reading, changing and deleting. Each action is in the audit log
-//! once.
+//! CRUD tests for groups, account data and hosts through the API. Each change must be audited exactly once.
 
 use anyhow::Result;
 use protocol::Jid;
@@ -178,7 +177,7 @@ async fn stored_messages_can_be_listed_read_by_owners_and_deleted() -> Result<()
         );
         assert!(
             !page.to_string().contains("wait"),
-            "the list does not contain the texts: {page}"
+            "the list must not include message bodies: {page}"
         );
         let next = page["next"].as_str().unwrap();
         let rest = host_admin.get(&format!("{path}?limit=2&after={next}")).json();
@@ -229,7 +228,7 @@ fn hosts_settings_history_and_a_single_server_can_be_read_and_changed() -> Resul
     assert_eq!(
         program.get("/properties/roster.max_items").json()["value"],
         41,
-        "either all settings are changed or none"
+        "bulk property updates must be atomic"
     );
     let changes = program.get("/history?name=roster.max_items&limit=1").json();
     let change = &changes["changes"][0];
@@ -291,7 +290,7 @@ fn a_host_can_be_disabled_enabled_and_deleted() -> Result<()> {
         refused.is(422);
         assert!(refused.body.contains(&format!("confirm={OTHER}")), "{}", refused.body);
     }
-    assert!(state().is_some(), "nothing was deleted");
+    assert!(state().is_some(), "the host must not have been deleted");
     program.delete(&format!("/hosts/{DOMAIN}?confirm={DOMAIN}")).is(409);
     program.delete("/hosts/nowhere.test?confirm=nowhere.test").is(404);
     let gone = program.delete(&format!("/hosts/{OTHER}?confirm={OTHER}")).json();

@@ -1,4 +1,5 @@
-//! Invalid requests and attacks: the answer is always a problem document (RFC 9457) that names the fault and the field.
+//! Invalid and malicious requests. The response must always be a problem document (RFC 9457) that identifies the error
+//! and the field.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use tests::support::process::DOMAIN;
 use super::program::JSON;
 use crate::{browser::percent, corpus::INJECTIONS, fixture::Fixture};
 
-/// Method, path, content type and body; expected status, field and part of the detail.
+/// The request (method, path, content type, body), followed by the expected status, field and substring of `detail`.
 type Row = (
     &'static str,
     &'static str,
@@ -168,7 +169,7 @@ fn every_invalid_request_gets_a_problem_that_names_the_field() -> Result<()> {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let accounts = program.get("/accounts?prefix=eve").json();
-    assert_eq!(accounts["accounts"], json!([]), "no request had an effect");
+    assert_eq!(accounts["accounts"], json!([]), "invalid requests must have no effect");
     Ok(())
 }
 
@@ -266,7 +267,7 @@ async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
                 "/invitations/",
             ] {
                 let answer = program.delete(&format!("{path}{}", percent(injection)));
-                // Unblocking an address that is not blocked succeeds.
+                // Unblocking is idempotent, so it succeeds for a JID that is not blocked.
                 let had_no_effect = path.ends_with("/blocked/") && answer.status == 204;
                 assert!(
                     had_no_effect || matches!(answer.status, 400 | 404 | 405 | 422),

@@ -1,4 +1,4 @@
-//! Indirect ways around the limits of API tokens and host administrators.
+//! Checks that API tokens and host administrators cannot escalate their privileges indirectly.
 
 use anyhow::Result;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! What an administrator has set up does not outlive their access.
+//! Offboarding: the links, tokens and webhooks that an administrator created must not outlive their access.
 
 use anyhow::Result;
 use serde_json::json;
@@ -19,7 +19,7 @@ fn promote_alice(fixture: &Fixture) -> Result<Program> {
     Ok(fixture.program("alice", &["owner"]))
 }
 
-/// Path of the link in a response.
+/// Returns the path of the invitation or password link in a response.
 fn link(answer: &Answer) -> String {
     let created = answer.is(201).json();
     format!(

@@ -1,4 +1,4 @@
-//! Access matrix of the API: every route with every role. A route missing from this table fails the test.
+//! The API's permission matrix, which tests every route with every role. A route missing from the table fails the test.
 
 use anyhow::Result;
 use serde_json::json;
@@ -10,17 +10,17 @@ use crate::{
     fixture::{Fixture, OTHER, PASSWORD},
 };
 
-/// Access to a route for the owner, the administrator of one host, and the read-only administrator.
+/// Whether an owner, a host administrator and a read-only administrator may use a route, in that order.
 type Access = [bool; 3];
 
 const ALL: Access = [true, true, true];
 const SERVER: Access = [true, false, true];
 const CHANGE: Access = [true, true, false];
 const OWNER: Access = [true, false, false];
-/// Only for the command line on the server.
+/// Available only to the local CLI.
 const LOCAL: Access = [false, false, false];
 
-/// Written by hand, independently of the API's own table.
+/// Maintained by hand so that it is independent of the API's route table.
 const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/export", LOCAL),
     ("GET", "/export/{jid}", LOCAL),
@@ -299,7 +299,7 @@ fn routes_of_the_command_line_refuse_the_owner_over_the_network() -> Result<()> 
 #[test]
 fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     let fixture = Fixture::start()?;
-    // A token may have fewer rights than its owner. Here the owners have different rights.
+    // A token is limited by both its own role and its owner's, so try each source of the restriction.
     for program in [
         fixture.program("chief", &["host", "--host", DOMAIN]),
         fixture.program("owner", &["host", "--host", DOMAIN]),
@@ -340,7 +340,7 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
         program.get(&format!("/accounts?host={OTHER}")).is(403);
         program.get(&format!("/sessions?host={OTHER}")).is(403);
         assert!(!program.get("/server").body.contains(OTHER));
-        // No way to more rights by taking over another administrator's account either.
+        // Resetting another administrator's password must not offer a way to escalate privileges.
         for name in ["owner", "reader"] {
             let path = format!("/accounts/{name}@{DOMAIN}/password");
             program.put(&path, &json!({ "password": "stolen" })).is(403);
@@ -374,7 +374,7 @@ fn a_console_login_is_not_accepted_by_the_api_and_cors_is_not_allowed() -> Resul
             .any(|(name, _)| name.starts_with("access-control"));
         assert!(!has_cors, "{:?}", answer.headers);
     }
-    // The console's cookie is not accepted by the API, and the API never returns an existing token.
+    // The API never returns the secret of an existing token.
     let token = program.get("/tokens").json();
     assert!(token["tokens"][0].get("token").is_none());
     Ok(())
@@ -395,7 +395,7 @@ fn get_requests_change_nothing() -> Result<()> {
             "/history",
         ];
         let mut audit = program.get("/audit").json();
-        // Each look at what a user has published is recorded.
+        // Reading a user's PEP data is itself audited, so ignore those entries.
         let acts = audit["acts"].as_array_mut().unwrap();
         acts.retain(|act| act["act"] != "published.export");
         (audit, paths.map(|path| program.get(path).body))
@@ -460,7 +460,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         .replace("/hosts/{host}/archive", &format!("/hosts/{host}/archive"))
         .replace("/hosts/{host}/statistics", &format!("/hosts/{host}/statistics"))
         .replace("/hosts/{host}/strangers", &format!("/hosts/{host}/strangers"))
-        // Other requests about a host always name the other one.
+        // All remaining `/hosts` routes target the second host.
         .replace("/hosts/{host}", &format!("/hosts/{OTHER}"))
         .replace("{host}", host)
         .replace("{group}", "staff")
@@ -473,7 +473,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         .replace("{item}", "424242")
         .replace("{contact}", &percent("nurse@capulet.example"))
         .replace("{address}", "spam.example")
-        // The server refuses to test its own domain. Another one would need the network.
+        // Use the local domain, which the server rejects up front, because testing a remote one needs network access.
         .replace("{domain}/test", &format!("{DOMAIN}/test"))
         .replace("{domain}", "spam.example")
         .replace("{service}", &format!("pubsub.{DOMAIN}"))
@@ -494,8 +494,8 @@ fn ask(program: &Program, method: &str, path: &str) -> Answer {
     program.send(method, path, &[JSON], "{}")
 }
 
-/// Asserts that requests without a valid token get 401. Only a few attempts, because wrong tokens are counted;
-/// `tokens.rs` tests that.
+/// Asserts that requests without a valid token get 401. Makes only a few attempts because invalid tokens count toward a
+/// lockout, which `tokens.rs` covers.
 fn expect_refused_without_token(fixture: &Fixture, method: &str, path: &str) {
     for headers in [
         vec![],

@@ -1,4 +1,4 @@
-//! The REST API of real servers, used by programs with tokens.
+//! Tests for the REST API, run against real servers with token-authenticated clients.
 
 mod account_data;
 mod bad_input;
@@ -16,7 +16,8 @@ use crate::fixture::Fixture;
 use program::Program;
 
 impl Fixture {
-    /// A program with a token of this role that belongs to this administrator.
+    /// Returns an API client with a new token that belongs to `owner`. `role` holds the CLI arguments that follow
+    /// `--role`.
     pub(crate) fn program(&self, owner: &str, role: &[&str]) -> Program {
         let name = format!("of-{owner}-{}", role.join("-"));
         let owner = format!("{owner}@{DOMAIN}");
@@ -25,7 +26,7 @@ impl Fixture {
         Program::new(self.console(), token.trim())
     }
 
-    /// A program with a token that has only these scopes.
+    /// Returns an API client whose token is limited to `scopes`.
     pub(crate) fn bot(&self, scopes: &str) -> Program {
         let (name, owner) = (
             scopes.replace(|it: char| !it.is_ascii_alphanumeric(), "-"),
@@ -37,7 +38,7 @@ impl Fixture {
         Program::new(self.console(), token.trim())
     }
 
-    /// A program for each role, in the order of the matrix.
+    /// Returns one API client per role, in the column order of the permission matrix.
     pub(crate) fn programs(&self) -> [(&'static str, Program); 3] {
         [
             ("owner", self.program("owner", &["owner"])),

@@ -1,4 +1,4 @@
-//! An API client with a token.
+//! A minimal REST API client and assertions on its responses.
 
 use std::net::SocketAddr;
 
@@ -6,14 +6,13 @@ use serde_json::Value;
 
 use crate::browser::{Answer, Browser};
 
-/// A client of the API.
+/// A client that authenticates with a bearer token. Request paths are relative to `/api/v1`.
 pub(crate) struct Program {
     pub(crate) address: SocketAddr,
     pub(super) authorization: String,
 }
 
 impl Program {
-    /// Creates a client with this token.
     pub(crate) fn new(address: SocketAddr, token: &str) -> Self {
         Self {
             address,
@@ -37,7 +36,7 @@ impl Program {
         self.send("POST", path, &[JSON], &body.to_string())
     }
 
-    /// Sends exactly this request, with the token.
+    /// Sends a request with the given headers plus `Authorization`.
     pub(crate) fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
         let token = [("Authorization", self.authorization.as_str())];
         let path = format!("/api/v1{path}");
@@ -48,7 +47,7 @@ impl Program {
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 
 impl Answer {
-    /// Asserts the status. An error must be a problem document in JSON.
+    /// Asserts the status code and, for errors, that the body is a JSON problem document.
     #[track_caller]
     pub(crate) fn is(&self, status: u16) -> &Self {
         assert_eq!(self.status, status, "{}", self.body);

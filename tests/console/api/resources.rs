@@ -1,4 +1,4 @@
-//! The API's resources. Each action of a program is in the audit log once.
+//! Tests for the API's core resources. Each change must be audited exactly once.
 
 use anyhow::Result;
 use protocol::Jid;
@@ -52,7 +52,7 @@ fn an_account_can_be_created_changed_and_deleted() -> Result<()> {
     assert_eq!(
         deletions.len(),
         2,
-        "one successful and one refused deletion: {deletions:?}"
+        "expected one successful and one rejected deletion: {deletions:?}"
     );
     Ok(())
 }
@@ -113,7 +113,7 @@ async fn a_session_can_be_listed_and_closed() -> Result<()> {
         assert_eq!(closed.is(200).json(), json!({ "closed_sessions": 1 }));
         expect_audited_once(&program, "session.close", "alice", "done");
     });
-    assert_eq!(alice.message().await.get("type"), None, "a normal message");
+    assert_eq!(alice.message().await.get("type"), None, "expected a message of type normal");
     assert!(alice.end().await.unwrap().to_xml().contains("go home"));
     Ok(())
 }

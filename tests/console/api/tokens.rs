@@ -1,4 +1,4 @@
-//! API tokens: creation, rights and expiry.
+//! API tokens: creation, permissions and expiry.
 
 use anyhow::Result;
 use serde_json::json;
@@ -127,7 +127,8 @@ fn after_many_guessed_tokens_only_valid_ones_from_the_address_work() -> Result<(
     let fixture = Fixture::start()?;
     let program = fixture.program("owner", &["owner"]);
     program.get("/server").is(200);
-    // A token that was valid once does not count as guessing: a program that still sends it does not block its address.
+    // A formerly valid token does not count as a guess, so a client that keeps sending one does not get its IP address
+    // blocked.
     let old = fixture.program("reader", &["read-only"]);
     let reader = format!("reader@{DOMAIN}");
     fixture.hearth(&["account", "lock", &reader])?;

@@ -1,4 +1,4 @@
-//! Several servers over one database, with an owner account.
+//! A fixture that runs several nodes on a shared database, with an owner account.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tests::support::process::{DOMAIN, Home, Server};
 
 use crate::{browser::Browser, fixture::PASSWORD};
 
-/// Servers n1, n2, …
+/// Nodes n1, n2, …, stored at indices 0, 1, ….
 pub(crate) struct Fleet {
     pub(crate) servers: Vec<Server>,
     database: TestDatabase,
@@ -20,12 +20,11 @@ impl Fleet {
         Self::with_count(3).await
     }
 
-    /// Starts this many servers.
     pub(crate) async fn with_count(count: usize) -> Result<Self> {
         Self::with(count, |_, home| home).await
     }
 
-    /// Starts servers with additional settings. `configure` gets the server's number, from 1.
+    /// Starts `count` nodes, passing each one's 1-based number and configuration through `configure`.
     pub(crate) async fn with(count: usize, configure: impl Fn(usize, Home) -> Home) -> Result<Self> {
         let database = databases::fresh(Kind::Postgres).await?;
         let mut servers = Vec::new();
@@ -38,7 +37,7 @@ impl Fleet {
         Ok(Self { servers, database })
     }
 
-    /// Starts another server over the same database.
+    /// Starts an additional node on the same database.
     pub(crate) fn start_another(&self, number: usize, configure: impl FnOnce(Home) -> Home) -> Result<Server> {
         configure(Home::in_cluster(number, self.database.url())?).start()
     }
@@ -47,7 +46,7 @@ impl Fleet {
         self.database.url()
     }
 
-    /// A browser that is logged in as owner at this server.
+    /// Returns a browser that is logged in as the owner on the node at the given index.
     pub(crate) fn logged_in(&self, server: usize) -> Browser {
         let mut browser = Browser::new(self.servers[server].addresses().admin.unwrap());
         browser.log_in("owner", PASSWORD).redirects_to("/");
@@ -63,7 +62,7 @@ impl Fleet {
     }
 }
 
-/// Reloads a page until it contains this text. Returns how long that took.
+/// Reloads a page until it contains `words`, and returns the elapsed time.
 pub(crate) fn until(browser: &mut Browser, path: &str, words: &str, within: Duration) -> Result<Duration> {
     let began = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Three servers that have each run standalone are joined as the manual describes. Everything that depends on the
+//! Three formerly standalone nodes are joined into a cluster as the manual describes. Everything that depends on the
 //! encryption key must then work through every node.
 
 use std::fs;

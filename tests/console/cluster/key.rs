@@ -28,7 +28,7 @@ const SET_SECRET: &str = "property set mail.password sesame";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_the_wrong_key_says_why_and_writes_nothing_until_the_key_is_copied_in() -> Result<()> {
-    // On an empty database, the first server's key wins.
+    // On an empty database, the first node's key wins.
     let fleet = Fleet::with(2, with_key_file).await?;
     let right = fleet.servers[0].home();
     let wrong = &fleet.servers[1];
@@ -171,18 +171,18 @@ async fn starting_node_is_never_ready_before_it_has_joined() -> Result<()> {
     let home = Home::in_cluster(2, fleet.database_url())?.with("HEARTH_ADMIN__LISTEN", &address.to_string());
 
     let starting = thread::spawn(move || home.start());
-    // The request waits in the listen backlog, so it is answered at the earliest possible moment.
+    // The request waits in the listen backlog, so it is served at the earliest possible moment.
     crate::fixture::eventually(|| TcpStream::connect(address).is_ok())?;
     let first_answer = Browser::new(address).get("/readyz");
 
-    // Without the secret, n2 cannot join, so its startup only finishes once clustering is off.
+    // Without the secret, n2 cannot join, so its startup finishes only once clustering is disabled.
     run(fleet.servers[0].home(), "cluster disable")?;
     until_ready(&starting.join().unwrap()?)?;
     first_answer.says(503, "has not joined");
     Ok(())
 }
 
-/// Gives a server the key file that it would have created while standalone.
+/// Gives a node the key file that it would have created while standalone.
 fn with_key_file(number: usize, home: Home) -> Home {
     fs::create_dir_all(home.data()).unwrap();
     fs::write(key_file(&home), key(number)).unwrap();

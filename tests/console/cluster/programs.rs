@@ -1,4 +1,4 @@
-//! Changes by API and by chat client at one server are visible at the others, and in the audit log once.
+//! Changes made through the API or ad-hoc commands on one node must be visible on its peers and audited exactly once.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -50,11 +50,11 @@ async fn a_change_by_api_is_visible_at_other_servers() -> Result<()> {
 
         expect_other_changes_visible(&first, [&second, &program(2)])?;
 
-        // A token created at one server is valid at the others, until it is revoked at any of them.
+        // A token created on one node is valid on all of them until it is revoked on any.
         let made = first
             .post("/tokens", &json!({ "name": "other", "role": "read-only" }))
             .json();
-        let other = Program::new(second.address, made["token"].as_str().context("a token")?);
+        let other = Program::new(second.address, made["token"].as_str().context("response has no token")?);
         other.get("/server").is(200);
         first.delete("/tokens/other").is(204);
         other.get("/server").is(401);
@@ -69,7 +69,7 @@ async fn a_change_by_api_is_visible_at_other_servers() -> Result<()> {
             ("token.revoke", "other".to_owned()),
         ] {
             let record = second.get(&format!("/audit?act={act}&target={target}")).json();
-            let acts = record["acts"].as_array().context("a record")?;
+            let acts = record["acts"].as_array().context("audit response has no entry list")?;
             ensure!(acts.len() == 1, "{act} {target}: {acts:?}");
             ensure!(acts[0]["actor"] == format!("token fleet of {owner}"), "{acts:?}");
             ensure!(acts[0]["node"] == "n1" && acts[0]["outcome"] == "done", "{acts:?}");
@@ -78,7 +78,8 @@ async fn a_change_by_api_is_visible_at_other_servers() -> Result<()> {
     })
 }
 
-/// Changes groups, accounts' data, settings and hosts at one server. Asserts that the others see each change, and that each is in the audit log once.
+/// Changes groups, account data, properties and hosts on one node. Asserts that its peers see each change and that each
+/// is audited once.
 fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Result<()> {
     let expect_at_others = |path: &str, condition: &dyn Fn(&Value) -> bool| {
         let everywhere = || others.iter().all(|other| condition(&other.get(path).json()));
@@ -103,6 +104,7 @@ fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Resul
         .put(&format!("{group}/sharing"), &json!({ "shown_to": "host" }))
         .is(200);
     expect_at_others(&group, &|group| group["sharing"]["shown_to"] == "host")?;
+
     first
         .put(&format!("{account}/vcard"), &json!({ "full_name": "Ann" }))
         .is(200);
@@ -127,22 +129,25 @@ fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Resul
     })?;
     first.delete(&format!("{account}/blocked/spam.test")).is(204);
     expect_at_others(&format!("{account}/blocked"), &|page| page["blocked"] == json!([]))?;
+
     first
         .put("/settings", &json!({ "values": { "audit.retention_days": 300 } }))
         .is(204);
     expect_at_others("/properties/audit.retention_days", &|property| property["value"] == 300)?;
     let change = first.get("/history?name=audit.retention_days&limit=1").json();
-    let change = change["changes"][0]["id"].as_str().context("a change")?.to_owned();
+    let change = change["changes"][0]["id"].as_str().context("property history is empty")?.to_owned();
     first.send("POST", &format!("/history/{change}/undo"), &[], "").is(200);
     expect_at_others("/properties/audit.retention_days", &|property| {
         property["source"] == "default"
     })?;
+
     first.post("/hosts", &json!({ "domain": "fleet.test" })).is(201);
     expect_at_others("/hosts", &|list| list.to_string().contains("fleet.test"))?;
     first.delete(&format!("{group}/members/{jid}")).is(204);
     expect_at_others(&format!("{group}/members"), &|page| page["members"] == json!([]))?;
     first.delete(&group).is(204);
     expect_at_others(&group, &|group| group["type"] == "urn:hearth:problem:no-group")?;
+
     for act in [
         "group.create",
         "group.members.add",
@@ -159,7 +164,7 @@ fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Resul
         "group.delete",
     ] {
         let record = others[1].get(&format!("/audit?act={act}")).json();
-        let acts = record["acts"].as_array().context("a record")?;
+        let acts = record["acts"].as_array().context("audit response has no entry list")?;
         ensure!(
             acts.len() == 1 && acts[0]["outcome"] == "done" && acts[0]["node"] == "n1",
             "{act}: {acts:?}"
@@ -191,7 +196,7 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server() -> Result<()>
         tokio::task::block_in_place(|| eventually(|| condition(&second.get(&path).json())))
     };
     expect_at_second(&|eve| eve["lock"].is_null() && eve["jid"].is_string())?;
-    // Locking the account here must end a session at another server.
+    // Locking the account on one node must close its session on another.
     let mut there = Operator::connect(fleet.servers[2].addresses().c2s_tls, &eve).await;
     operator
         .runs(&command("disable-user"), &[("accountjids", &[&eve])])
@@ -201,7 +206,7 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server() -> Result<()>
     tokio::task::block_in_place(|| {
         for act in ["account.add", "account.lock"] {
             let record = second.get(&format!("/audit?act={act}&target={eve}")).json();
-            let acts = record["acts"].as_array().context("a record")?;
+            let acts = record["acts"].as_array().context("audit response has no entry list")?;
             ensure!(acts.len() == 1 && acts[0]["actor"] == owner.as_str(), "{act}: {acts:?}");
         }
         Ok(())

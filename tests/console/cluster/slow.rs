@@ -1,4 +1,4 @@
-//! A server that works, but is slow. The console of another server names it, and says what it waits for.
+//! Slow node detection: a peer's admin console must identify the slow node and its bottleneck.
 
 use std::{
     path::PathBuf,
@@ -22,7 +22,7 @@ use super::{Fleet, until};
 use crate::browser::Browser;
 use crate::fixture::eventually;
 
-/// A server needs ten seconds to find that it is slow, and as long to find that it has recovered.
+/// A node takes ten seconds to detect that it is slow, and another ten to detect that it has recovered.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,14 +36,14 @@ async fn a_server_that_gets_little_processor_time_is_named_as_slow() -> Result<(
 
         std::thread::scope(|scope| {
             let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.servers[0], "processor"));
-            // Like a machine on which other programs take most of the time.
+            // Simulate a machine where other processes consume most of the CPU.
             while !checks.is_finished() {
                 fleet.signal(1, Signal::SIGSTOP)?;
                 std::thread::sleep(Duration::from_millis(400));
                 fleet.signal(1, Signal::SIGCONT)?;
                 std::thread::sleep(Duration::from_millis(70));
             }
-            checks.join().expect("the checks do not panic")
+            checks.join().expect("checker thread panicked")
         })?;
         expect_recovered(&mut owner, &fleet.servers[1])
     })
@@ -63,7 +63,7 @@ async fn a_server_with_a_slow_database_connection_is_named_as_slow_also_without_
     })
 }
 
-/// Checks all places where an operator at server n1 learns that n2 is slow.
+/// Checks every place where n1 should report that n2 is slow.
 fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> {
     until(owner, "/accounts", "n2 is slow", TIMEOUT)?;
     until(owner, "/", "href=\"/cluster/nodes/n2\">Show the server</a>", TIMEOUT)?;
@@ -75,7 +75,7 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
         let rows = list.split("<tr").filter(|row| row.contains(&state));
         rows.map(|row| row.contains(">n2</a>")).eq([true])
     })
-    .context("the list of servers shows only n2 as slow")?;
+    .context("the node list must show only n2 as slow")?;
     eventually(|| {
         let nodes = n1.home().hearth(&["cluster", "nodes"], "").unwrap_or_default();
         let lines = nodes
@@ -83,11 +83,11 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
             .filter(|line| line.contains(&format!("slow ({waits_for})")));
         lines.map(|line| line.contains(" n2 ")).eq([true])
     })
-    .context("the command line shows only n2 as slow")
+    .context("the CLI must show only n2 as slow")
 }
 
 fn expect_recovered(owner: &mut Browser, n2: &Server) -> Result<()> {
-    eventually(|| !owner.get("/").body.contains("n2 is slow")).context("n2 recovers")?;
+    eventually(|| !owner.get("/").body.contains("n2 is slow")).context("n2 did not recover")?;
     let log = n2.home().log();
     let after_warning = log.split_once("this server is slow: it waits for the");
     ensure!(
@@ -97,7 +97,7 @@ fn expect_recovered(owner: &mut Browser, n2: &Server) -> Result<()> {
     Ok(())
 }
 
-/// A proxy for PostgreSQL that can delay the answers.
+/// A PostgreSQL proxy that delays responses while `is_slow` is set.
 struct DatabaseProxy {
     url: String,
     is_slow: Arc<AtomicBool>,
@@ -109,9 +109,9 @@ impl DatabaseProxy {
     const DELAY: Duration = Duration::from_millis(250);
 
     fn start(url: &str) -> Result<Self> {
-        let (database, place) = url.split_once("?host=").context("the database has a Unix socket")?;
+        let (database, place) = url.split_once("?host=").context("database URL has no Unix socket")?;
         let target = PathBuf::from(place).join(Self::SOCKET);
-        // The path of a socket must be short.
+        // Unix socket paths have a short length limit.
         let directory = tempfile::tempdir_in("/tmp")?;
         let listener = UnixListener::bind(directory.path().join(Self::SOCKET))?;
         let proxy = Self {

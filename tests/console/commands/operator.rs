@@ -1,4 +1,4 @@
-//! A chat client that runs ad-hoc commands.
+//! An XMPP client that runs ad-hoc commands (XEP-0050).
 
 use protocol::{Element, Jid, ns, xep::data_forms::Form};
 use testkit::client::{Client, Connect};
@@ -8,7 +8,7 @@ use crate::fixture::{Fixture, PASSWORD};
 
 const ADMIN: &str = "http://jabber.org/protocol/admin";
 
-/// The chat client of an administrator or a user.
+/// A session that runs commands as an administrator or an ordinary user.
 pub(crate) struct Operator {
     client: Client,
 }
@@ -38,7 +38,7 @@ impl Operator {
         self.ask("set", &command(node, attributes, form)).await
     }
 
-    /// Starts a command. Returns the response and the command's session id.
+    /// Starts a command and returns the response and the command's session ID.
     pub(super) async fn begin(&mut self, node: &str) -> (Element, String) {
         let answer = self.command(node, "action='execute'", "").await;
         let session = payload(&answer).get("sessionid").unwrap_or_default().to_owned();
@@ -50,7 +50,7 @@ impl Operator {
         self.client.available().await;
     }
 
-    /// Text of the next message.
+    /// Returns the body of the next message.
     pub(super) async fn message(&mut self) -> String {
         let message = self.client.message().await;
         message.find("body", ns::CLIENT).unwrap().own_text()
@@ -69,7 +69,7 @@ impl Operator {
         self.command(node, &attributes, &filled_form(fields)).await
     }
 
-    /// Starts a command that completes, or is refused, in one step.
+    /// Runs a command that completes or fails in a single step.
     pub(super) async fn run_single_step(&mut self, node: &str) -> Element {
         self.command(node, "action='execute'", "").await
     }
@@ -85,7 +85,7 @@ impl Operator {
     }
 }
 
-/// The `<command/>` element for starting or continuing a command.
+/// Builds the `<command/>` element that starts or continues a command.
 pub(super) fn command(node: &str, attributes: &str, form: &str) -> String {
     format!(
         "<command xmlns='{}' node='{node}' {attributes}>{form}</command>",
@@ -93,13 +93,13 @@ pub(super) fn command(node: &str, attributes: &str, form: &str) -> String {
     )
 }
 
-/// The `<command/>` element in a response.
+/// Returns the `<command/>` element of a response.
 pub(super) fn payload(answer: &Element) -> &Element {
     let found = answer.find("command", ns::COMMANDS);
     found.unwrap_or_else(|| panic!("no command in {}", answer.to_xml()))
 }
 
-/// A submitted data form with these values.
+/// Builds a data form submission with the given values.
 pub(super) fn filled_form(fields: &[(&str, &[&str])]) -> String {
     let field = |(var, values): &(&str, &[&str])| {
         let values: String = values.iter().map(|value| format!("<value>{value}</value>")).collect();
@@ -112,12 +112,12 @@ pub(super) fn filled_form(fields: &[(&str, &[&str])]) -> String {
     )
 }
 
-/// Node of a command of XEP-0133.
+/// Returns the node identifier of a XEP-0133 command.
 pub(super) fn admin(name: &str) -> String {
     format!("{ADMIN}#{name}")
 }
 
-/// Asserts that the command has completed without a warning or error. Returns its result form.
+/// Asserts that the command completed without warnings or errors, and returns its result form.
 #[track_caller]
 pub(super) fn expect_completed(answer: &Element) -> Option<Form> {
     assert_eq!(payload(answer).get("status"), Some("completed"), "{}", answer.to_xml());
@@ -132,7 +132,7 @@ pub(super) fn expect_completed(answer: &Element) -> Option<Form> {
     Form::find_in(payload(answer))
 }
 
-/// Asserts that the response has this error condition.
+/// Asserts that the response is a stanza error with `condition`.
 #[track_caller]
 pub(super) fn expect_error(answer: &Element, condition: &str) {
     let xml = answer.to_xml();

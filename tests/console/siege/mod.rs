@@ -1,5 +1,7 @@
-//! Three hostile domains attack one user and one room, with all that we know of. Everybody else goes on, the console names
-//! the domains, and one click for each ends it. All limits have their defaults.
+//! Three hostile domains run every attack we know against one user and one room, with all limits at their defaults.
+//!
+//! Legitimate users must keep working, the admin console must identify the attackers, and one click per domain must
+//! stop the attack.
 
 mod remote;
 
@@ -28,11 +30,12 @@ use remote::{Remote, SILENT_DOMAINS};
 const HOSTILE: [&str; 3] = ["flood.example", "junk.example", "spam.example"];
 const HONEST: &str = "verona.example";
 const JULIET: &str = "juliet@localhost";
-/// It has a negative priority. So messages for the account are stored while it is attacked, too.
+/// This session has a negative priority, so messages to the bare JID still go to the offline queue while the session
+/// itself is under attack.
 const LAPTOP: &str = "juliet@localhost/laptop";
 const ROOMS: &str = "conference.localhost";
 const ROOM: &str = "square@conference.localhost";
-/// It is in Juliet's private profile.
+/// Stored in Juliet's private vCard, and must never reach an attacker.
 const TELEPHONE: &str = "+39 045 1597";
 /// Timeout for each step. Generous, because the attack keeps the machine busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -61,7 +64,7 @@ async fn the_same_holds_in_a_cluster_of_three() -> Result<()> {
     siege(&world, servers).await.with_context(logs)
 }
 
-/// The story. People and domains are spread over the servers.
+/// Runs the scenario, with users and remote domains spread across `servers`.
 async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
     let [juliet, owner, nurse, benvolio] = settle(servers).await?;
     let s2s = |number: usize| servers[number].addresses().s2s.unwrap();
@@ -76,7 +79,7 @@ async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
         }
     }
 
-    // All that the domains can fill is full now, and they go on.
+    // The attackers have now exhausted every quota they can reach, and are still sending.
     nurse.send(&chat(LAPTOP, "Madam!"));
     nurse.send(&chat(JULIET, "Your mother is coming"));
     nurse.send(&format!(
@@ -129,13 +132,14 @@ async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
     ensure!(juliet.seen.all(&["id='talk'", "<moderated"]).is_empty());
     ensure!(
         world.honest.received.all(&["<invite"]).is_empty(),
-        "the room has passed spam on"
+        "the room relayed spam"
     );
     ensure!(world.hostile.iter().all(|it| it.received.all(&[TELEPHONE]).is_empty()));
     Ok(())
 }
 
-/// Makes the accounts, Juliet's data and the room. Returns Juliet, the owner, her contact and a new colleague.
+/// Creates the accounts, Juliet's data and the room. Returns Juliet, the room owner, Juliet's contact and a new
+/// colleague.
 async fn settle(servers: [&Server; 3]) -> Result<[Person; 4]> {
     for name in ["juliet", "nurse", "benvolio"] {
         servers[0].home().add_account(name, PASSWORD)?;
@@ -166,7 +170,8 @@ async fn settle(servers: [&Server; 3]) -> Result<[Person; 4]> {
     Ok([juliet, owner, nurse, benvolio])
 }
 
-/// The overview names the three domains and nobody else. Each has a button, after which its warning ends.
+/// Checks that the overview warns about exactly the hostile domains, then blocks each and waits for the warnings to
+/// clear.
 fn block_in_the_console(server: &Server) -> Result<()> {
     let mut console = Browser::new(server.addresses().admin.unwrap());
     console.log_in("owner", PASSWORD).redirects_to("/");
@@ -184,8 +189,8 @@ fn block_in_the_console(server: &Server) -> Result<()> {
     until_warnings(&mut console, |shown| !HOSTILE.iter().any(|it| shown.contains(it))).map(drop)
 }
 
-/// Juliet's phone gets all that honest people have left, and nothing else. Nobody of the domains is in the room or its lists,
-/// or follows her poems.
+/// Checks that Juliet's phone receives only the stanzas queued by legitimate users, and that no attacker remains a room
+/// occupant, room member or PEP subscriber.
 async fn check_cleaned_up(server: &Server, owner: &Person) -> Result<()> {
     let phone = Person::log_in(server, "juliet", "phone", 0).await?;
     for words in ["Your mother is coming", "I am new here", "Come to my cell"] {
@@ -218,13 +223,13 @@ fn enter(nick: &str) -> String {
 async fn until(condition: impl Fn() -> bool) -> Result<()> {
     let began = Instant::now();
     while !condition() {
-        ensure!(began.elapsed() < TIMEOUT, "it has not happened in time");
+        ensure!(began.elapsed() < TIMEOUT, "timed out waiting for condition");
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// The other servers.
+/// The simulated remote servers.
 struct World {
     hostile: Vec<Remote>,
     honest: Remote,
@@ -248,7 +253,7 @@ impl World {
         }
     }
 
-    /// Lets a server find the others, and talk to them without TLS.
+    /// Configures routes to the remote servers and allows s2s without TLS.
     fn configure(&self, home: Home) -> Home {
         home.with("HEARTH_PROPERTIES__S2S__ROUTES", &self.routes)
             .with("HEARTH_PROPERTIES__S2S__TLS_REQUIRED", "false")
@@ -256,7 +261,7 @@ impl World {
     }
 }
 
-/// Stanzas that somebody has received, without their padding. Clones share them.
+/// A log of received stanzas, truncated at their padding. Clones share the log.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<Vec<String>>>);
 
@@ -266,23 +271,23 @@ impl Seen {
         self.0.lock().unwrap().push(xml.replace('"', "'"));
     }
 
-    /// Those that contain all of these texts.
+    /// Returns the stanzas that contain all of `words`.
     fn all(&self, words: &[&str]) -> Vec<String> {
         let seen = self.0.lock().unwrap();
         let found = seen.iter().filter(|xml| words.iter().all(|word| xml.contains(word)));
         found.cloned().collect()
     }
 
-    /// Waits for one that contains all of these texts.
+    /// Waits for a stanza that contains all of `words`.
     async fn until(&self, words: &[&str]) -> Result<String> {
         let waited = until(|| !self.all(words).is_empty()).await;
         let last = || self.0.lock().unwrap().last().cloned();
-        waited.with_context(|| format!("no stanza with {words:?}; the last one: {:?}", last()))?;
+        waited.with_context(|| format!("no stanza with {words:?}; last received: {:?}", last()))?;
         Ok(self.all(words).remove(0))
     }
 }
 
-/// A client that reads all the time, at 2 MB a second.
+/// A client that reads continuously, throttled to 2 MB/s.
 struct Person {
     outgoing: UnboundedSender<String>,
     seen: Seen,
@@ -311,7 +316,7 @@ impl Person {
                             sleep(Duration::from_millis(xml.len() as u64 / 2000)).await;
                         }
                     }
-                    // `next` does not wait for long.
+                    // Restart `next` before it times out.
                     () = sleep(Duration::from_secs(1)) => {}
                 }
             }
@@ -324,7 +329,7 @@ impl Person {
     }
 
     fn send(&self, xml: &str) {
-        self.outgoing.send(xml.to_owned()).expect("nobody is disconnected");
+        self.outgoing.send(xml.to_owned()).expect("client was disconnected");
     }
 
     /// Sends a request that must succeed, and returns its result.

@@ -1,4 +1,4 @@
-//! Servers of other domains, played by the test: honest ones, and attackers.
+//! Simulated remote servers, both honest and hostile.
 
 use std::{
     fmt::Write as _,
@@ -17,16 +17,16 @@ use tokio::time::sleep;
 
 use super::{HONEST, JULIET, LAPTOP, ROOM, ROOMS, Seen};
 
-/// Subdomains that an attacker proves.
+/// Number of subdomains each attacker authenticates.
 const SUBDOMAINS: usize = 3;
-/// Domains whose servers accept a connection and say nothing.
+/// Number of domains whose servers accept connections but never respond.
 pub(super) const SILENT_DOMAINS: usize = 50;
-/// Pause between two rounds of an attack.
+/// Delay between attack rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const MUC: &str = "http://jabber.org/protocol/muc";
 
-/// The server of a domain and its subdomains. It confirms every dialback key, and takes every stanza.
+/// A remote server for one domain and its subdomains. Accepts every dialback key and every stanza.
 pub(super) struct Remote {
     pub(super) domain: &'static str,
     address: SocketAddr,
@@ -49,7 +49,7 @@ impl Remote {
         }
     }
 
-    /// Entries for the property `s2s.routes`.
+    /// Returns this server's entries for the `s2s.routes` property.
     pub(super) fn routes(&self) -> impl Iterator<Item = String> {
         let domains = self.subdomains().chain([self.domain.to_owned()]);
         domains.map(|domain| format!("{domain}={}", self.address))
@@ -59,7 +59,7 @@ impl Remote {
         (0..SUBDOMAINS).map(|number| format!("n{number}.{}", self.domain))
     }
 
-    /// Opens a stream from the network `127.0.N.0/24`, and proves these domains to the host and to its rooms.
+    /// Opens a stream from `127.0.{network}.0/24` and authenticates `domains` to both the host and its MUC service.
     pub(super) async fn connect(&self, network: u8, server: SocketAddr, domains: &[String]) -> Peer {
         let mut stream = Peer::connect_from([127, 0, network, 1], server).await;
         stream.open(&domains[0], DOMAIN).await;
@@ -72,7 +72,7 @@ impl Remote {
         stream
     }
 
-    /// Attacks until the server ends the stream. The result becomes true then.
+    /// Attacks in the background until the server closes the stream, at which point the returned flag is set.
     pub(super) async fn attack(&self, network: u8, server: SocketAddr) -> Arc<Mutex<bool>> {
         let domains: Vec<String> = self.subdomains().collect();
         let mut stream = self.connect(network, server, &domains).await;
@@ -94,7 +94,7 @@ impl Remote {
     }
 }
 
-/// Answers one stream of the server under test.
+/// Serves one stream opened by the server under test.
 async fn serve(mut stream: Peer, received: Seen) {
     stream.answer_header().await;
     while let Ok(frame) = stream.next_without_deadline().await {
@@ -121,7 +121,7 @@ async fn serve(mut stream: Peer, received: Seen) {
     }
 }
 
-/// Opens streams whose claims the server cannot check.
+/// Opens streams with dialback requests that the server can never verify.
 async fn claim_silent_domains(network: u8, server: SocketAddr) -> Vec<Peer> {
     let mut streams = Vec::new();
     for _ in 0..6 {
@@ -134,7 +134,7 @@ async fn claim_silent_domains(network: u8, server: SocketAddr) -> Vec<Peer> {
     streams
 }
 
-/// One of each attack, from addresses that are invented for it. The id of a stanza names its attack.
+/// Builds one round of every attack, sent from fresh JIDs. Each stanza's `id` names its attack.
 fn round(number: usize, domain: &str) -> String {
     let padding = |kilobytes: usize| format!("<x xmlns='urn:example'>{}</x>", "x".repeat(kilobytes * 1000));
     let (eve, long) = (format!("eve{number}@{domain}/x"), "a".repeat(900));

@@ -15,7 +15,7 @@ use testkit::{
 use super::auth;
 use crate::fixture::{Expect::*, Fixture, Phase::*, Transport, authenticate};
 
-/// Changes the client's correct last message. Also gets the server's challenge.
+/// Corrupts a SCRAM client-final message, given the server's challenge and the valid message.
 type Change = fn(&str, &str) -> String;
 
 /// Changes one character of the proof.
@@ -25,7 +25,7 @@ fn other_proof(_: &str, right: &str) -> String {
     format!("{before}p={first}{}", &proof[1..])
 }
 
-/// Items 87 to 92: exchanges with a single fault in the last message.
+/// Items 87 to 92: exchanges with a single fault in the client-final message.
 #[tokio::test]
 async fn a_wrong_last_scram_message_is_refused() {
     let rows: [(u32, Change); 9] = [
@@ -63,7 +63,7 @@ async fn a_wrong_last_scram_message_is_refused() {
     }
 }
 
-/// Item 79: after an abort a new exchange may begin. Messages of the old one are not accepted.
+/// Item 79: after an abort, the client may start a new exchange but cannot continue the old one.
 #[tokio::test]
 async fn an_exchange_can_be_aborted() {
     for transport in Transport::ALL {
@@ -94,8 +94,8 @@ async fn an_exchange_can_be_aborted() {
     }
 }
 
-/// Items 88 and 93: every challenge has a new nonce. A challenge for an unknown account looks like one for an existing
-/// account, with the same salt each time.
+/// Items 88 and 93: every challenge has a fresh nonce. Unknown accounts get a stable salt, so their challenges are
+/// indistinguishable from those of real accounts.
 #[tokio::test]
 async fn challenges_do_not_reveal_whether_an_account_exists() {
     for transport in Transport::ALL {
@@ -111,7 +111,7 @@ async fn challenges_do_not_reveal_whether_an_account_exists() {
             let challenge = text(&attacker.wire.element().await);
             let (nonce, recipe) = challenge.split_once(',').unwrap();
             seen.push((nonce.to_owned(), recipe.to_owned()));
-            // A replayed last message of an earlier exchange, with the old nonce.
+            // Replay a client-final message with the first exchange's nonce.
             let last = format!("c=biws,{},p={}", seen[0].0, encode(&[7; 32]));
             let response = format!("<response xmlns='{}'>{}</response>", ns::SASL, encode(last.as_bytes()));
             attacker.send(response.as_bytes(), 0).await;
@@ -119,8 +119,8 @@ async fn challenges_do_not_reveal_whether_an_account_exists() {
         }
         for pair in [[0, 1], [2, 3]] {
             let [one, other] = pair.map(|at| &seen[at]);
-            assert_ne!(one.0, other.0, "item 88: a nonce came twice");
-            assert_eq!(one.1, other.1, "item 93: salt and count do not change");
+            assert_ne!(one.0, other.0, "item 88: nonce was reused");
+            assert_eq!(one.1, other.1, "item 93: salt and iteration count must be stable");
         }
         let shape = |recipe: &str| {
             let (salt, count) = recipe.split_once(',').unwrap();
@@ -173,8 +173,8 @@ async fn another_authorization_identity_is_refused() {
     }
 }
 
-/// Item 81: guesses at many accounts block an address, even for correct passwords. Users who have logged in from there
-/// before are unaffected.
+/// Item 81: password spraying blocks the IP address, even for correct passwords. Users who have logged in from that
+/// address before are exempt.
 #[tokio::test]
 async fn guessing_at_many_accounts_blocks_the_address_for_strangers() {
     let mut fixture = Fixture::start_with(Transport::DirectTls, |setup: &mut Setup| {
@@ -197,7 +197,7 @@ async fn guessing_at_many_accounts_blocks_the_address_for_strangers() {
             .await
     };
     let stranger = log_in(&fixture.mallory).await;
-    let failure = stranger.err().expect("item 81: the address is refused");
+    let failure = stranger.err().expect("item 81: the IP address should be blocked");
     assert!(failure.is("failure", ns::SASL), "item 81: {failure:?}");
     let victim = log_in(&fixture.victim().to_bare()).await;
     assert!(victim.is_ok(), "item 81: the victim has logged in from here before");

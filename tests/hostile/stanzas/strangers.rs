@@ -1,11 +1,11 @@
-//! Privacy: information about other accounts, and blocked users.
+//! Account enumeration by strangers, and blocking.
 
 use protocol::ns;
 
 use super::{bound, hi};
 use crate::fixture::{Attacker, Expect::*, Fixture, Phase::*, Transport};
 
-/// Items 125, 126 and 131: the replies do not reveal whether an account exists or is online.
+/// Items 125, 126 and 131: replies do not reveal whether an account exists or is online.
 #[tokio::test]
 async fn replies_do_not_reveal_whether_an_account_exists() {
     for transport in Transport::ALL {
@@ -39,15 +39,15 @@ async fn replies_do_not_reveal_whether_an_account_exists() {
     }
 }
 
-/// Sends a stanza. Returns the replies, with the address replaced.
+/// Sends a stanza to `to` and returns the replies with that JID masked.
 async fn ask(attacker: &mut Attacker, request: &str, to: &str) -> Vec<String> {
     attacker.send(request.replace("{to}", to).as_bytes(), 0).await;
     let answers = attacker.answers(request).await;
     answers.iter().map(|answer| answer.to_xml().replace(to, "…")).collect()
 }
 
-/// Item 136: a blocked user cannot reach the other under any spelling of the address. The replies are those for an
-/// absent account.
+/// Item 136: no variant of the victim's JID bypasses a block. The sender gets the same replies as for an unavailable
+/// account.
 #[tokio::test]
 async fn a_blocked_user_reaches_no_spelling_of_the_address() {
     for transport in Transport::ALL {
@@ -77,7 +77,7 @@ async fn a_blocked_user_reaches_no_spelling_of_the_address() {
     }
 }
 
-/// Item 137: a user cannot write to a contact whom they have blocked, and gets an error that says so.
+/// Item 137: messaging a contact that the sender has blocked fails with a `<blocked/>` error.
 #[tokio::test]
 async fn writing_to_a_blocked_contact_is_refused() {
     for transport in Transport::ALL {
@@ -94,7 +94,7 @@ async fn writing_to_a_blocked_contact_is_refused() {
         attacker.send(hi(&format!("to='{victim}'")).as_bytes(), 0).await;
         let answers = attacker.answers("item 137").await;
         let error = answers.first().and_then(|answer| answer.find("error", ns::CLIENT));
-        let error = error.expect("item 137: an error");
+        let error = error.expect("item 137: expected an error");
         assert!(
             error.find("not-acceptable", ns::STANZA_ERRORS).is_some(),
             "item 137: {error:?}"

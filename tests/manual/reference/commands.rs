@@ -1,4 +1,4 @@
-//! The commands, from their `--help`.
+//! Generates the command reference from `--help` output.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,16 @@ use super::{check_page, hearth, prose};
 const INTRODUCTION: &str = "\
 # Commands
 
-This page has the same text as `--help`. The options of `hearth` itself, and the flags of the configuration under `hearth run`,
-work with every command. The exit status is 0 for success, 1 for failure, and 2 for wrong usage or configuration. On a server with
-one host, [names may be short](../accounts.md#short-names).
+This CLI reference is generated from `--help`. Every command accepts the global options listed under `hearth` and the
+configuration flags listed under `hearth run`. The exit status is 0 on success, 1 on failure, and 2 on a usage or
+configuration error. If the server has only one virtual host, you can use [short names](../accounts.md#short-names).
 
 ";
 
-/// In a help text, names have less indentation than this. Descriptions that have a line of their own have this much.
+/// Indentation of a description that is on its own line in help output. Names are always indented less.
 const DESCRIPTION_INDENT: usize = 10;
 
-/// A command, an argument or an option in a help text.
+/// A subcommand, argument or option parsed from help output.
 struct Entry {
     is_command: bool,
     name: String,
@@ -33,13 +33,13 @@ fn snapshot() -> Result<()> {
     Ok(())
 }
 
-/// Adds a command and its subcommands to the page, without the options that all commands have.
+/// Appends a command and its subcommands to `page`, omitting the global options in `common`.
 fn describe(words: &[&str], common: &[&str], page: &mut String) -> Result<()> {
     let help = match words {
         [] => hearth(&["commands"])?,
         _ => hearth(&[words, &["--help"]].concat())?,
     };
-    let (about, rest) = help.split_once("Usage: ").context("the help has no usage")?;
+    let (about, rest) = help.split_once("Usage: ").context("help output has no usage line")?;
     let (usage, lists) = rest.split_once("\n\n").unwrap_or((rest, ""));
     let name = [&["hearth"], words].concat().join(" ");
     writeln!(page, "{} {name}\n", if words.len() < 2 { "##" } else { "###" })?;
@@ -52,7 +52,7 @@ fn describe(words: &[&str], common: &[&str], page: &mut String) -> Result<()> {
     let (commands, mut options): (Vec<Entry>, Vec<Entry>) = entries(lists).into_iter().partition(|it| it.is_command);
     options.retain(|option| !common.contains(&option.name.as_str()));
     if !options.is_empty() {
-        page.push_str("| argument or option | meaning |\n|---|---|\n");
+        page.push_str("| Argument or option | Description |\n|---|---|\n");
         for option in &options {
             let lines: Vec<String> = option.description.trim().lines().map(prose).collect();
             writeln!(

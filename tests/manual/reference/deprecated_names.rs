@@ -35,7 +35,7 @@ fn snapshot() -> Result<()> {
             NameKind::BackendSetting => "Authentication backend settings",
             NameKind::RestPath => "REST paths",
         };
-        writeln!(page, "\n## {title}\n\n| old name | new name |\n|---|---|")?;
+        writeln!(page, "\n## {title}\n\n| Old name | New name |\n|---|---|")?;
         for alias in section {
             writeln!(page, "| `{}` | `{}` |", alias.old, alias.new)?;
         }

@@ -1,5 +1,5 @@
-//! Generates the reference of the manual from the running program. The committed pages are the snapshots of what
-//! operators and their scripts rely on: commands, configuration keys, properties and the REST API.
+//! Generates the manual's reference pages from the binary. The committed pages double as snapshots of the interfaces
+//! that operators and scripts depend on: commands, configuration keys, properties and the REST API.
 
 mod commands;
 mod deprecated_names;
@@ -13,20 +13,20 @@ use anyhow::Result;
 use testkit::snapshot;
 use tests::support::{child, markdown::CHAPTERS, tools};
 
-/// Compares a page of the reference with the text that it should have.
+/// Checks a committed reference page against its generated `text`.
 #[track_caller]
 fn check_page(name: &str, text: &str) {
     let page = format!("{}\n\n{}\n", snapshot::HEADER, text.trim_end());
     snapshot::check(&format!("{CHAPTERS}/reference/{name}"), &page);
 }
 
-/// Output of a command that sees no configuration.
+/// Runs `hearth` with an empty environment and returns its output.
 fn hearth(arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(tools::hearth()?);
     child::run(command.arg0("hearth").args(arguments).env_clear(), "")
 }
 
-/// A description as Markdown in one line, which also fits into a table. Code in backticks stays code.
+/// Escapes a description as single-line Markdown that is safe in a table cell, preserving code spans.
 fn prose(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let escape = |(index, piece): (usize, &str)| match index % 2 {

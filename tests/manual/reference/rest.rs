@@ -1,4 +1,4 @@
-//! The REST API, from its OpenAPI description.
+//! Generates the REST API reference from the OpenAPI specification.
 
 use std::fmt::Write as _;
 
@@ -9,14 +9,14 @@ use tests::support::markdown::CHAPTERS;
 use super::{check_page, effect_list, prose};
 
 const INTRODUCTION: &str = "\
-# REST requests
+# REST API endpoints
 
-All paths begin with `/api/v1`. [REST API and scripts](../api.md) explains tokens, pages and errors. The
-[OpenAPI description](openapi.json) has the parameters, bodies and responses of each request. Every server has it, too, at
-`/api/v1/openapi.json`.
+All paths are relative to `/api/v1`. See the [REST API guide](../api.md) for tokens, pagination and errors, and the
+[OpenAPI specification](openapi.json) for each endpoint's parameters, request body and responses. Every node also serves
+the specification at `/api/v1/openapi.json`.
 
 The last column lists the [effects](../api.md#what-a-token-cannot-do) that a request can have, depending on its parameters.
-Changing a property has the effects of [that property](properties.md).
+A request that changes a property has the effects listed for [that property](properties.md).
 ";
 
 #[test]
@@ -29,13 +29,13 @@ fn snapshot() -> Result<()> {
     );
 
     let (mut page, mut section) = (INTRODUCTION.to_owned(), "");
-    for (path, operations) in description["paths"].as_object().context("there are no paths")? {
+    for (path, operations) in description["paths"].as_object().context("specification has no paths")? {
         let resource = path.split('/').nth(1).unwrap_or_default();
         if resource != section {
             section = resource;
             writeln!(
                 page,
-                "\n## /{section}\n\n| request | meaning | effects |\n|---|---|---|"
+                "\n## /{section}\n\n| Endpoint | Description | Effects |\n|---|---|---|"
             )?;
         }
         for method in ["get", "post", "put", "delete"] {

@@ -1,4 +1,4 @@
-//! The revocation table, generated from the policy.
+//! Generates the revocation table from the revocation policy.
 
 use storage::{GrantKind, GrantOutcome, RevocationEvent};
 

@@ -1,4 +1,5 @@
-//! The configuration keys, from the sample file, the properties, and the settings of sources.
+//! Generates the references for configuration keys (from the sample file), properties and authentication backend
+//! settings.
 
 use std::fmt::Write as _;
 
@@ -11,15 +12,17 @@ use super::{check_page, effect_list, hearth, prose};
 const KEYS_INTRODUCTION: &str = "\
 # Configuration keys
 
-The server needs these settings before it can read its database. They come from the file `hearth.toml`, from the environment
-or from flags: see [Configuration](../configuration.md). In the file, the part of a name before its dot is the section.
+Configuration keys hold the values that a node needs before it can read its database. Set them in `hearth.toml`, with
+environment variables or with command-line flags, as described in [Configuration](../configuration.md). In the file, the
+part of the name before the dot is the TOML section.
 ";
 
 const PROPERTIES_INTRODUCTION: &str = "\
 # Properties
 
-Properties are settings in the database. [Change them](../configuration.md#properties) in the console or with
-`hearth property set`. A change applies at once on all servers, unless its description says that it needs a restart.
+Properties are runtime settings stored in the database. [Change them](../configuration.md#properties) in the admin
+console or with `hearth property set`. Changes take effect immediately on all nodes, unless the property is marked as
+requiring a restart.
 ";
 
 #[test]
@@ -35,10 +38,10 @@ fn snapshot_of_configuration_keys() -> Result<()> {
         } else if let Some((name, value)) = line.trim_start_matches('#').split_once(" = ") {
             let name = format!("{section}{name}");
             let known = defaults.iter().find(|key| key["name"] == name);
-            let is_default = known.context("a key without a value")?["value"] == serde_json::from_str::<Value>(value)?;
+            let is_default = known.context("key has no value")?["value"] == serde_json::from_str::<Value>(value)?;
             writeln!(page, "\n## {name}\n\n{}\n", prose(&description))?;
             writeln!(page, "- {}: `{value}`", if is_default { "Default" } else { "Example" })?;
-            writeln!(page, "- Variable: `HEARTH_{}`", name.replace('.', "__").to_uppercase())?;
+            writeln!(page, "- Environment variable: `HEARTH_{}`", name.replace('.', "__").to_uppercase())?;
             let flag = format!("--{}", name.replace(['.', '_'], "-"));
             if help.contains(&format!("{flag} <")) {
                 writeln!(page, "- Flag: `{flag}`")?;
@@ -71,7 +74,7 @@ fn snapshot_of_properties() -> Result<()> {
         let default = serde_json::to_string(&property.default)?.replace("\",\"", "\", \"");
         writeln!(
             page,
-            "- Default: `{default}`\n- Allowed: {}",
+            "- Default: `{default}`\n- Allowed values: {}",
             prose(&property.allowed.to_string())
         )?;
         if !property.effects.is_empty() {
@@ -79,13 +82,13 @@ fn snapshot_of_properties() -> Result<()> {
             writeln!(page, "- [Effects](../api.md#what-a-token-cannot-do): {effects}")?;
         }
         if let Some(command) = &property.managed_by {
-            writeln!(page, "- It cannot be set directly. Use {command}.")?;
+            writeln!(page, "- Cannot be set directly. Use {command} instead.")?;
         }
         if property.needs_restart {
-            page.push_str("- A change needs a restart.\n");
+            page.push_str("- Requires a restart.\n");
         }
         if property.is_secret {
-            page.push_str("- The value is encrypted, and never shown.\n");
+            page.push_str("- Stored encrypted and never displayed.\n");
         }
     }
     check_page("properties.md", &page);
@@ -95,16 +98,17 @@ fn snapshot_of_properties() -> Result<()> {
 #[test]
 fn snapshot_of_the_settings_of_sources() -> Result<()> {
     let mut page =
-        "# Settings of sources\n\nEach kind of [source of accounts](../sources.md) has these settings.\n".to_owned();
+        "# Authentication backend settings\n\nThis page lists the settings for each type of [authentication \
+         backend](../sources.md).\n".to_owned();
     for kind in ops::sources::KINDS {
         writeln!(
             page,
-            "\n## {}\n\n{}.\n\n| setting | meaning | default |\n|---|---|---|",
+            "\n## {}\n\n{}.\n\n| Setting | Description | Default |\n|---|---|---|",
             kind.name, kind.label.0
         )?;
         for setting in kind.settings() {
             let secret = if setting.is_secret {
-                " A secret: give it with `--file`."
+                " This value is a secret, so pass it with `--file`."
             } else {
                 ""
             };

@@ -1,4 +1,4 @@
-//! A phone sleeps in a room, while systemd restarts the installed server. All settings are the package's.
+//! A hibernating phone stays in its room while systemd restarts the server, using the package's default configuration.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -46,7 +46,7 @@ impl PushService {
         let mut read = Vec::new();
         while !read.ends_with(end.as_bytes()) {
             let byte = timeout(DEADLINE, self.0.read_u8()).await;
-            read.push(byte.with_context(|| format!("the push service did not get {end}"))??);
+            read.push(byte.with_context(|| format!("push service timed out waiting for {end}"))??);
         }
         Ok(String::from_utf8(read)?)
     }
@@ -55,8 +55,8 @@ impl PushService {
 async fn enter(name: &str) -> Result<Client> {
     let connect = Connect::DirectTls(SocketAddr::from((Ipv4Addr::LOCALHOST, 5223)));
     let unbound = connect.log_in(&format!("{name}@localhost").parse()?, PASSWORD).await;
-    let bound = unbound.ok().context("the login failed")?.bind("phone").await;
-    let mut client = bound.ok().context("the resource was refused")?;
+    let bound = unbound.ok().context("login failed")?.bind("phone").await;
+    let mut client = bound.ok().context("bind failed")?;
     client.available().await;
     client.send(join(&format!("{ROOM}/{name}"))).await;
     client.receive(|it| it.find("subject", ns::CLIENT).is_some()).await;

@@ -12,7 +12,7 @@ use super::{assert_has, import};
 const STRONG: &str = "Vom Eise befreit";
 /// Salt, `StoredKey` and `ServerKey` for [`STRONG`].
 const STRONG_KEYS: &str = "'c2l4dGVlbiBieXRlcyBvZg==','mbAuU/7Fo6YVoUD/ka9pwIL/vbU=','2r4ON8k7wWAG+zTGFBFSYf0/rhg='";
-/// The same for the password `admin`.
+/// Salt, `StoredKey` and `ServerKey` for the password `admin`.
 const WEAK_KEYS: &str = "'c2l4dGVlbiBieXRlcyBvZg==','EXo9eeHK37jqaq/dlaIlFOvUBN0=','1qzvXh0EN1aAYZLmUOuSX4vgO3A='";
 const TABLES: &str = "\
 CREATE MEMORY TABLE OFVERSION(NAME VARCHAR(50),VERSION INTEGER)

@@ -1,4 +1,4 @@
-//! Damaged data, wrong keys and full disks.
+//! Import failures: corrupt data, wrong keys and full disks.
 
 use std::{fs, process::Command};
 
@@ -6,7 +6,7 @@ use tests::support::{namespaces::in_own_machine, process::Home};
 
 use super::{assert_has, files, import, office, sum};
 
-/// Changes the text of a file.
+/// Corrupts a file's contents.
 type Damage = fn(String) -> String;
 
 #[test]
@@ -82,7 +82,7 @@ fn errors_say_what_to_do_and_change_nothing() {
 fn a_script_that_may_be_cut_off_deletes_nothing() {
     let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
     let mut tables = office::tables(29);
-    // Without this table, it is not sure that Openfire has ever run.
+    // Without this table, the importer cannot be sure that Openfire has ever run.
     tables.retain(|table| table.name != "ofID");
     files::embedded(directory.path(), &tables, 29);
     import(&home, directory.path(), "office.example", &[]).unwrap();
@@ -93,7 +93,7 @@ fn a_script_that_may_be_cut_off_deletes_nothing() {
     assert_has(&report["remarks"].to_string(), &["cut off"]);
 }
 
-/// Cuts a script off at the end of a line.
+/// Truncates a script at a line boundary, just before the rooms.
 fn cut_at_rooms(mut script: String) -> String {
     script.truncate(script.find("INSERT INTO OFMUCROOM").unwrap());
     script

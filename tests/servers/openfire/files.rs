@@ -1,4 +1,4 @@
-//! Writes tables in the forms in which operators have them.
+//! Serializes the test tables as SQL dumps and as embedded HSQLDB databases.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -24,7 +24,7 @@ fn columns(table: &Table, each: impl Fn(&str) -> String) -> String {
         .join(",")
 }
 
-/// As `pg_dump` writes them.
+/// Renders the tables in `pg_dump` format.
 pub(super) fn postgres_dump(tables: &[Table]) -> String {
     let mut dump = "--\n-- PostgreSQL database dump\n--\nSET standard_conforming_strings = on;\n".to_owned();
     for table in tables {
@@ -41,7 +41,7 @@ pub(super) fn postgres_dump(tables: &[Table]) -> String {
     dump
 }
 
-/// Statements for a PostgreSQL server.
+/// Renders statements that create and populate the tables in PostgreSQL.
 pub(super) fn postgres_statements(tables: &[Table]) -> String {
     let statements = tables.iter().map(|table| {
         let value =
@@ -56,12 +56,12 @@ pub(super) fn postgres_statements(tables: &[Table]) -> String {
     statements.collect()
 }
 
-/// As `mysqldump` writes them. A server takes them, too.
+/// Renders the tables in `mysqldump` format, which a server can also execute directly.
 pub(super) fn mysql_dump(tables: &[Table], is_lower_case: bool) -> String {
     let statements = tables.iter().map(|table| {
         let value = |column: usize, value: Option<&str>| match value {
             None => "NULL".to_owned(),
-            // With a binary collation, texts are in hex.
+            // Strings with a binary collation are dumped as hex.
             Some(text) if table.columns[column] == "propValue" => {
                 text.bytes().fold("0x".to_owned(), |all, it| format!("{all}{it:02x}"))
             }
@@ -95,7 +95,7 @@ fn column_type<'a>(column: &str, text: &'a str) -> &'a str {
     }
 }
 
-/// Writes Openfire's directory with an embedded database. From schema 32 on, published items are in a file of their own.
+/// Writes an Openfire home directory with an embedded database. From schema 32 on, PubSub items go in `openfire.lobs`.
 pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
     let (mut script, mut data, mut lobs, mut large) = (String::new(), String::new(), Vec::new(), String::new());
     let prefix = if schema < 25 { "" } else { "PUBLIC." };
@@ -148,7 +148,8 @@ pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
     security(home);
 }
 
-/// Turns an embedded database into one of a new Openfire that still runs: all is in the log, and a row has changed.
+/// Makes an embedded database look like a fresh Openfire that is still running: all data is in the transaction log,
+/// including a row that was inserted and then deleted.
 pub(super) fn move_to_log(home: &Path) {
     let [script, log] = ["script", "log"].map(|it| home.join("embedded-db/openfire").with_extension(it));
     let earlier = "INSERT INTO OFUSERFLAG VALUES('alice','lockout',NULL,NULL)\nCOMMIT\n\

@@ -1,4 +1,5 @@
-//! `hearth import openfire`: people log in with their old passwords, and see what they saw before.
+//! Tests for `hearth import openfire`. After an import, users must be able to log in with their old passwords and find
+//! their data intact.
 
 mod access;
 mod errors;
@@ -19,7 +20,7 @@ use tests::support::process::{Home, Server};
 
 const SCHEMAS: [u32; 4] = [21, 29, 34, 38];
 
-/// Imports to the host `to`, and returns the report.
+/// Imports `source` into the host `to` and returns the report.
 fn import(home: &Home, source: impl AsRef<Path>, to: &str, more: &[&str]) -> anyhow::Result<Value> {
     let source = source.as_ref().to_str().unwrap();
     let mode = if more.contains(&"--dry-run") {
@@ -42,7 +43,7 @@ fn import(home: &Home, source: impl AsRef<Path>, to: &str, more: &[&str]) -> any
     )?)
 }
 
-/// The sum of a column of the counts.
+/// Sums one column of the report's counts.
 fn sum(report: &Value, column: &str) -> u64 {
     report["counts"]
         .as_object()
@@ -71,7 +72,7 @@ fn assert_has(text: &str, parts: &[&str]) {
     }
 }
 
-/// The messages that have arrived, as XML.
+/// Returns the messages received so far, as XML.
 async fn messages(client: &mut Client) -> Vec<String> {
     client
         .all()
@@ -82,7 +83,7 @@ async fn messages(client: &mut Client) -> Vec<String> {
         .collect()
 }
 
-/// Enters a room, and returns what arrives up to the subject.
+/// Joins a room and returns everything it sends up to the subject or an error.
 async fn enter(client: &mut Client, occupant: &str, inside: &str) -> String {
     client
         .send(format!(
@@ -100,7 +101,7 @@ async fn enter(client: &mut Client, occupant: &str, inside: &str) -> String {
     seen
 }
 
-/// Imports twice, and looks at the result as the users do.
+/// Imports twice to check idempotency, then verifies the result from the users' point of view.
 async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&str]) {
     let host = &format!("s{schema}.example");
     let report = import(server.home(), &source, host, more).unwrap();
@@ -265,7 +266,7 @@ async fn the_log_of_a_running_embedded_database_is_taken_over_on_request() {
     check(&server, directory.path(), 38, &["--while-running"]).await;
 }
 
-/// One schema comes from a server, and goes to a database of the same kind. The others come from dumps.
+/// Imports one schema version from a live database and the others from dumps, all into a database of the same kind.
 async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statements: fn(&[office::Table]) -> String) {
     let (own, theirs, directory) = (
         fresh(kind).await.unwrap(),
@@ -287,7 +288,7 @@ async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statem
     check(&server, theirs.url(), 34, &[]).await;
     let refusal = || format!("{:#}", import(server.home(), own.url(), "x.example", &[]).unwrap_err());
     assert_has(&refusal(), &["this Openfire database is incomplete"]);
-    // The connections of this server stand for those of an Openfire.
+    // Hearth's own connections stand in for those of a running Openfire.
     own.execute(&statements(&office::tables(34))).await.unwrap();
     assert_has(&refusal(), &["other connections", "Stop it and import again"]);
 }
@@ -320,7 +321,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
         files::postgres_dump(&office::tables(34)),
     );
     fs::write(&path, &dump).unwrap();
-    // No server has run yet.
+    // Import before the server has ever run.
     assert!(sum(&import(&home, &path, host, &["--dry-run"]).unwrap(), "new") > 0);
     assert!(!home.hearth(&["host", "list"], "").unwrap().contains(host));
     import(&home, &path, host, &[]).unwrap();
@@ -376,7 +377,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     assert_has(&seen, &["team@conference.office.example/j", "in a temporary room"]);
     assert_eq!(seen.matches("<body>first").count(), 1, "{seen}");
 
-    // A damaged row does not count as deleted, and what Openfire has again comes back.
+    // A corrupt row is not treated as deleted, and data that reappears in Openfire is restored.
     fs::write(&path, dump.replace("boss\tcorner-office\t", "boss\t")).unwrap();
     assert_eq!(sum(&import(server.home(), &path, host, &[]).unwrap(), "removed"), 0);
     for (name, password) in [("boss", "top-floor-suite"), ("bob", "pä😀")] {

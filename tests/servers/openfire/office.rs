@@ -1,19 +1,19 @@
-//! The tables of an office's Openfire, with the oddities that real databases have.
+//! A sample Openfire database for a small office, including quirks found in real installations.
 
-/// A table. In a row, ` | ` is between the values, and `~` is NULL.
+/// A database table. In the row literals below, ` | ` separates values and `~` means NULL.
 pub(super) struct Table {
     pub(super) name: &'static str,
     pub(super) columns: Vec<&'static str>,
     pub(super) rows: Vec<Vec<Option<String>>>,
 }
 
-/// Salt of an Openfire 5.1 that has changed to PBKDF2.
+/// The `security.xml` of an Openfire 5.1 installation that has migrated to PBKDF2.
 pub(super) const SECURITY: &str = "<?xml version='1.0'?><security><!-- <salt>not this</salt> --><encrypt><key><current/></key>\
     <blowfish><kdf>pbkdf2</kdf><salt>oH89I/fCydszIi1ONCjkNQEsagfSI7PtlcTxgRqlYvk=</salt></blowfish></encrypt></security>";
-/// The domain of this Openfire.
+/// Openfire's XMPP domain, written as `$D` in rows.
 pub(super) const DOMAIN: &str = "10.0.0.7";
 
-/// 2016-01-21T13:17:35Z
+/// 2016-01-21T13:17:35Z in Unix time, written as `$T` in rows and followed by the milliseconds.
 const T: &str = "001453382255";
 const SUPPORT: &str = "adqn0s3fe9q0====@10.0.0.7/db5eb84117d06047c97c9a0191b5fffe";
 const BOOKMARKS: &str =
@@ -31,9 +31,12 @@ fn table(name: &'static str, columns: &'static str, rows: &[&str]) -> Table {
 }
 
 impl Table {
-    /// Removes the columns that came with a later schema.
+    /// If `is_earlier` is set, removes the space-separated columns that were only added in a later schema.
     fn before(mut self, is_earlier: bool, later: &str) -> Self {
-        for column in later.split(' ').filter(|_| is_earlier) {
+        if !is_earlier {
+        return self;
+        }
+        for column in later.split(' ') {
             let index = self.columns.iter().position(|known| *known == column).unwrap();
             self.columns.remove(index);
             self.rows.iter_mut().for_each(|row| drop(row.remove(index)));
@@ -55,7 +58,7 @@ pub(super) fn tables(schema: u32) -> Vec<Table> {
     .collect()
 }
 
-/// The names of the accounts that can log in, with their passwords.
+/// Returns the username and password of every account that can log in.
 pub(super) fn passwords(schema: u32) -> Vec<(&'static str, &'static str)> {
     let mut all = vec![
         ("alice", "password"),
@@ -184,7 +187,7 @@ fn published(schema: u32) -> Vec<Table> {
     ];
     let mut items = vec![
         "alice@$D | eu.siacs.conversations.axolotl.devicelist | current | alice@$D/desk | $T000 | <list xmlns='urn:example'>1001</list>".to_owned(),
-        // Longer than a block of HSQLDB.
+        // Spans more than one HSQLDB LOB block.
         format!("pubsub | news | 1 | boss@$D | $T000 | <entry xmlns='urn:example'>{}end</entry>", "ä".repeat(17_000)),
     ];
     let mut tables = Vec::new();

@@ -1,4 +1,4 @@
-//! Further services for chat rooms, as offices had them in Openfire.
+//! Additional MUC services, as used in Openfire deployments.
 
 use protocol::ns;
 use tests::support::process::Server;

@@ -1,4 +1,4 @@
-//! An Openfire whose accounts are in LDAP, or in the tables of another program.
+//! Imports from Openfire installations that keep their accounts in LDAP or in another application's database.
 
 use std::fs;
 
@@ -49,7 +49,7 @@ async fn people_in_ldap_log_in_there_and_find_their_contacts_and_shared_groups()
     let mut dana = log_in(&server, "dana", "corp.example", SECRET).await.unwrap();
     let roster = format!("<query xmlns='{}'/>", ns::ROSTER);
     assert_has(&get(&mut dana, None, &roster).await, &["alice@corp.example"]);
-    // The first comparison with the directory brings the members of its groups.
+    // Group members only appear after the first sync.
     while !get(&mut dana, None, &roster).await.contains("ben@corp.example") {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -72,7 +72,7 @@ async fn accounts_of_a_jdbc_provider_log_in_at_their_database_and_find_their_con
             ('jdbcAuthProvider.useConnectionProvider', 'true'), ('jdbcAuthProvider.passwordType', 'MD5'),
             ('jdbcAuthProvider.passwordSQL', 'SELECT hash FROM users WHERE name=?')";
     shop.query(statements).unwrap();
-    // Openfire's directory names its database.
+    // The importer finds the database through Openfire's configuration file.
     let configuration = format!(
         "<jive><database><defaultProvider><serverURL>jdbc:postgresql://127.0.0.1:{port}/postgres</serverURL>\
          <username>postgres</username></defaultProvider></database></jive>"

@@ -1,4 +1,4 @@
-//! Last items from a local stranger's PEP node, to which the stranger has subscribed Bob.
+//! Delivery of last published items when a local stranger forcibly subscribes Bob to a PEP node.
 
 use protocol::{Stanza, ns};
 use testkit::interests::appears;

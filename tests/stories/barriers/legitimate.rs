@@ -1,4 +1,4 @@
-//! Traffic that the barriers must leave alone, and what hooks see behind rooms and PubSub.
+//! Legitimate traffic that barriers must let through, and how messages relayed by rooms and PubSub appear to hooks.
 
 use std::sync::{Arc, OnceLock};
 

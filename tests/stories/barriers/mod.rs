@@ -1,6 +1,6 @@
-//! Message shape × content barrier, for local and remote senders.
+//! Tests every message shape against every content barrier, for both local and remote senders.
 
-#![expect(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![expect(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 /// Lists the variants of an enum. Omitting one fails to compile.
 macro_rules! variants {
@@ -27,7 +27,8 @@ enum Origin {
     Remote,
 }
 
-/// Declares the columns of each [`ContentBarrier`], with one test per column. A barrier without one fails to compile.
+/// Declares the test matrix columns for each [`ContentBarrier`], with one test per column. Omitting a barrier fails to
+/// compile.
 macro_rules! barriers {
     ($($($product:ident)|+ { $($variant:ident => $test:ident,)+ })+) => {
         const _: fn(ContentBarrier) = |barrier| match barrier {
@@ -50,24 +51,24 @@ macro_rules! barriers {
 
 barriers! {
     Policy {
-        PairRule => no_shape_evades_a_rule_between_two_people,
-        WordRule => no_shape_evades_a_word_rule,
-        LinkRule => no_shape_evades_a_link_rule,
+        PairRule => no_shape_evades_pair_rule,
+        WordRule => no_shape_evades_word_rule,
+        LinkRule => no_shape_evades_link_rule,
         MaskRule => no_shape_evades_masking,
-        PairHook => no_shape_evades_a_hook_between_two_people,
+        PairHook => no_shape_evades_pair_hook,
     }
     StrangerRate | YoungQuota {
-        SpamLimit => no_shape_evades_the_spam_limit,
+        SpamLimit => no_shape_evades_spam_limit,
     }
     StrangerPolicy {
-        StrangerRefusal => no_shape_evades_stranger_refusal,
+        StrangerRefusal => no_shape_evades_stranger_rejection,
     }
     Compliance {
-        Compliance => no_shape_evades_the_compliance_archive,
+        Compliance => no_shape_evades_compliance_archive,
     }
 }
 
-/// What became of a text.
+/// The observed result of trying to get text to the recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Stopped,
@@ -88,7 +89,7 @@ async fn check_column(barrier: Barrier) {
                 let found = world.attempt(shape).await;
                 if found != expected {
                     wrong.push(format!(
-                        "{origin:?} {shape:?}, barrier {barrier:?}: {found:?}, not {expected:?}"
+                        "{origin:?} {shape:?}, barrier {barrier:?}: expected {expected:?}, got {found:?}"
                     ));
                 }
             }
@@ -97,7 +98,7 @@ async fn check_column(barrier: Barrier) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The expected cell. Without a barrier, it is the control.
+/// Returns the expected outcome for one matrix cell. A `barrier` of `None` is the control case.
 fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
     // These forgeries are stripped whatever the configuration.
     if let (Shape::Direct(_, Payload::Carbon), _) | (Shape::Direct(_, Payload::MamResult), Origin::Local) =
@@ -119,7 +120,7 @@ fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
     };
     match barrier {
         None => Outcome::Delivered,
-        // The node's local owner chose the recipients, and PubSub has its own rate limit for remote publishers.
+        // The PubSub node's local owner chose the recipients, and PubSub has its own rate limit for remote publishers.
         Some(Barrier::SpamLimit) if is_published && origin == Origin::Remote => Outcome::Delivered,
         Some(Barrier::Compliance) => Outcome::DeliveredAndRecorded,
         Some(

@@ -1,4 +1,4 @@
-//! The ways to put a text in front of Bob.
+//! Message shapes: the different ways a sender can get text displayed to Bob.
 
 use protocol::{MessageType, ns};
 
@@ -30,6 +30,7 @@ pub(super) enum Payload {
     UnknownExtension,
 }
 
+/// Text carried in errors and presence, or relayed by a room or PubSub.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Indirect {
     ErrorText,
@@ -168,7 +169,7 @@ async fn subscribe_bob(world: &mut World, node: &str) {
     send_as_node_owner(world, &pubsub(ns::PUBSUB_OWNER, &request)).await;
 }
 
-/// Remote users cannot create nodes, so they publish to Carol's.
+/// Sends as the PubSub node's owner. Remote users cannot create PubSub nodes, so Carol is the owner in that case.
 async fn send_as_node_owner(world: &mut World, xml: &str) {
     match world.origin {
         Origin::Local => world.send(xml).await,

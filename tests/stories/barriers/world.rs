@@ -1,4 +1,4 @@
-//! A server on which Alice, a local or remote stranger, writes to Bob. Both are in Carol's semi-anonymous room.
+//! Fixture in which Alice, a local or remote stranger, messages Bob. Both are in Carol's semi-anonymous room.
 
 use ops::{
     Actor, Services,
@@ -32,7 +32,7 @@ pub(super) struct World {
     pub(super) server: RoomHarness,
     pub(super) hook: Option<Receiver>,
     second_device: Option<Client>,
-    /// The path that stanzas take from an s2s stream.
+    /// Entry point for stanzas arriving over s2s.
     federation: SenderQueues,
     services: Services,
     /// Stores the rules and hooks, which must exist before the router under test does.
@@ -127,7 +127,7 @@ impl World {
         self.hook = Some(receiver);
     }
 
-    /// Lowers Alice's hourly quotas to one, and spends them on somebody else.
+    /// Lowers Alice's hourly quotas to one and uses them up on Carol.
     async fn exhaust_spam_limit(&mut self) {
         let limits = YoungLimits::of_account("9000-01-01T00:00:00Z".parse().unwrap(), 1);
         self.alice.session.account.set_young_limits(Some(limits));
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    /// Sets the messages per domain and hour; 0 means unlimited.
+    /// Sets the hourly message limit per remote domain, where 0 means unlimited.
     fn limit_remote_strangers(&self, domain_messages: u32) {
         self.server.harness.router.trust_policy().set_trust(TrustSettings {
             domain_messages,
@@ -148,7 +148,7 @@ impl World {
         });
     }
 
-    /// Sends a unique text, which has both a forbidden word and a link.
+    /// Sends a unique string containing both a forbidden word and a link, and reports whether it reached Bob.
     pub(super) async fn attempt(&mut self, shape: Shape) -> Outcome {
         self.attempts += 1;
         let text = format!("https://zebra.example/{}/", self.attempts);
@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    /// How many of the latest compliance records are from Alice and contain this text.
+    /// Counts the recent compliance records from Alice that contain `text`.
     pub(super) async fn records(&self, text: &str) -> usize {
         let router = &self.server.harness.router;
         let owner = LogOwner::Host(router.hosts().id("localhost").unwrap());
@@ -179,7 +179,7 @@ impl World {
             .count()
     }
 
-    /// Sends a stanza as Alice, and waits for its effects.
+    /// Sends a stanza as Alice and waits until it has been fully processed.
     pub(super) async fn send(&mut self, xml: &str) {
         match self.origin {
             Origin::Local => self.alice.sends(xml).await,
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Receives a stanza from another server, and waits for its effects.
+    /// Injects a stanza from a remote server and waits until it has been fully processed.
     pub(super) async fn arrive(&self, from: &str, xml: &str) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap().from(jid(from));
         self.federation.push(stanza).await.unwrap();
@@ -210,7 +210,7 @@ impl World {
         self.second_device = Some(phone);
     }
 
-    /// The XML that Bob's devices have received since the last call.
+    /// Returns the XML that Bob's devices have received since the last call.
     pub(super) async fn received(&mut self) -> String {
         let mut xml = drain(&mut self.bob);
         if let Some(mut phone) = self.second_device.take() {

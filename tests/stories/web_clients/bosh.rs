@@ -1,4 +1,4 @@
-//! BOSH, request by request (XEP-0124).
+//! Request-level BOSH tests (XEP-0124).
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -12,7 +12,7 @@ use testkit::{
 
 use super::{listen, log_in};
 
-/// A BOSH session whose requests a test writes itself.
+/// A BOSH session driven by handwritten requests.
 struct Session {
     address: SocketAddr,
     sid: String,
@@ -20,7 +20,7 @@ struct Session {
 }
 
 async fn ask(address: SocketAddr, body: &str) -> Element {
-    let response = bosh_request(address, body).await.expect("an answer");
+    let response = bosh_request(address, body).await.expect("request should succeed");
     assert_eq!(response.status, 200, "{response:?}");
     assert!(
         response.head.contains("content-type: text/xml; charset=utf-8"),
@@ -30,7 +30,10 @@ async fn ask(address: SocketAddr, body: &str) -> Element {
 }
 
 fn condition(body: &Element) -> Option<&str> {
-    body.get("condition").filter(|_| body.get("type") == Some("terminate"))
+    if body.get("type") != Some("terminate") {
+    return None;
+    }
+    body.get("condition")
 }
 
 impl Session {
@@ -54,10 +57,10 @@ impl Session {
         }
     }
 
-    /// Logs in and becomes available, without stream management.
+    /// Logs in and sends initial presence, without stream management.
     async fn log_in(address: SocketAddr, account: &Jid) -> Self {
         let mut session = Self::open(address).await;
-        let name = account.local().expect("an account has a name");
+        let name = account.local().expect("account JID should have a localpart");
         let password = payload::encode(format!("\0{name}\0{PASSWORD}").as_bytes());
         let auth = format!("<auth xmlns='{}' mechanism='PLAIN'>{password}</auth>", ns::SASL);
         assert!(session.send("", &auth).await.find("success", ns::SASL).is_some());
@@ -71,12 +74,12 @@ impl Session {
         let presence = session.send("", "<presence xmlns='jabber:client'/>").await;
         assert!(
             presence.find("presence", ns::CLIENT).is_some(),
-            "the own presence comes back"
+            "initial presence is reflected to the sender"
         );
         session
     }
 
-    /// The next request.
+    /// Builds the next request body, incrementing `rid`.
     fn next(&mut self, attributes: &str, payload: &str) -> String {
         self.rid += 1;
         let Self { sid, rid, .. } = self;
@@ -125,10 +128,10 @@ async fn a_repeated_request_is_answered_again_and_handled_once() {
         "{}",
         response.to_xml()
     );
-    assert_eq!(ask(address, &request).await, response, "from memory");
+    assert_eq!(ask(address, &request).await, response, "the cached response is replayed");
     assert_eq!(romeo.all().await, [], "the message was handled once");
 
-    // Two connections wait for the same response. One of them gets it, the other one learns that it was replaced.
+    // When two connections send the same request, the superseded one gets an error and the other gets the response.
     let request = juliet.next("", "");
     let (one, other) = (ask(address, &request), ask(address, &request));
     let (mut one, mut other) = (Box::pin(one), Box::pin(other));
@@ -154,7 +157,7 @@ async fn messages_that_a_lost_client_has_not_fetched_are_kept() {
         ))
         .await;
     romeo.all().await;
-    // An invalid number ends the session at once; otherwise that takes half a minute of silence.
+    // Use an invalid `rid` to end the session immediately rather than wait for the 30-second inactivity timeout.
     juliet.rid += 1000;
     assert_eq!(condition(&juliet.send("", "").await), Some("item-not-found"));
     let mut juliet = server.client(&account, "phone").await;
@@ -199,7 +202,7 @@ async fn invalid_requests_are_refused_with_their_condition() {
         (body("/>"), "improper-addressing"),
         (body("to=''/>"), "host-unknown"),
         (body("to='unknown.test'/>"), "host-unknown"),
-        // The route is ignored: this server connects to no other one for a client.
+        // `route` is ignored, because the server never proxies a client to another server.
         (body("to='unknown.test' route='xmpp:127.0.0.1:22'/>"), "host-unknown"),
         (body("sid='1-unknown'/>"), "item-not-found"),
         (body("sid=''/>"), "item-not-found"),
@@ -209,7 +212,7 @@ async fn invalid_requests_are_refused_with_their_condition() {
         assert_eq!(condition(&ask(address, &request).await), Some(expected), "{start}");
     }
 
-    // Errors of the stream itself come with their reason.
+    // Stream errors are embedded in the response.
     let mut session = Session::open(address).await;
     let error = session.send("", "<message xmlns='jabber:client'/>").await;
     assert_eq!(condition(&error), Some("remote-stream-error"));
@@ -271,7 +274,7 @@ async fn large_requests_are_refused_before_the_login() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut session = Session::open(address).await;
-    // A request is missing before this one. It would have to wait in memory.
+    // Skip a request ID so that the server would have to buffer this request.
     session.rid += 1;
     let large = format!("<message xmlns='jabber:client'>{}</message>", " ".repeat(100_000));
     assert_eq!(condition(&session.send("", &large).await), Some("policy-violation"));
@@ -289,10 +292,10 @@ async fn a_client_is_told_that_too_many_others_are_logging_in() {
     }
 }
 
-/// A node that knows one other node, with number 1.
+/// Node 2, which forwards requests to node 1.
 struct SecondNode(Arc<Bosh>);
 
-/// The first node. It has all sessions of this test.
+/// Node 1, which owns every session in these tests.
 struct FirstNode;
 
 impl BoshNodes for FirstNode {
@@ -301,7 +304,7 @@ impl BoshNodes for FirstNode {
     }
 
     fn forward(&self, _node: u64, _body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
-        unreachable!("every session is here")
+        unreachable!("node 1 owns every session")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Addresses for web clients (XEP-0156), and who may use them.
+//! Endpoint discovery for web clients (XEP-0156), and access control on those endpoints.
 
 use http_server::HttpSettings;
 use protocol::stream::tree;
@@ -13,10 +13,10 @@ use tokio::{
 
 use super::listen;
 
-/// The headers of a valid WebSocket handshake, but for the subprotocol.
+/// Headers for a WebSocket handshake that is valid except for the missing subprotocol.
 const HANDSHAKE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                          Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
-/// Request for a BOSH session.
+/// A BOSH session creation request.
 const FIRST: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='hearth.test' ver='1.6' \
                      xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>";
 
@@ -26,7 +26,7 @@ async fn host_meta_has_the_addresses_at_which_the_client_has_reached_the_server(
     let (address, _) = listen(&server, HttpSettings::default());
     let get = async |path: &str, host: &str| -> HttpResponse {
         let head = format!("GET {path} HTTP/1.1\r\nHost: {host}");
-        http(address, &head, "").await.expect("an answer")
+        http(address, &head, "").await.expect("request should succeed")
     };
     let links = ["wss://hearth.test:7443/ws", "https://hearth.test:7443/http-bind"];
 
@@ -69,7 +69,7 @@ async fn only_listed_pages_may_connect() {
     ] {
         let status = if is_allowed { 200 } else { 403 };
         let head = format!("POST /http-bind/ HTTP/1.1\r\nHost: {HOST}\r\nOrigin: {origin}");
-        let response = http(address, &head, FIRST).await.expect("an answer");
+        let response = http(address, &head, FIRST).await.expect("request should succeed");
         assert_eq!(response.status, status, "{response:?}");
         let allowed = response
             .head
@@ -77,7 +77,7 @@ async fn only_listed_pages_may_connect() {
             .find_map(|line| line.strip_prefix("access-control-allow-origin: "));
         assert_eq!(allowed, header, "{origin}");
         let preflight = format!("OPTIONS /http-bind HTTP/1.1\r\nHost: {HOST}\r\nOrigin: {origin}");
-        let response = http(address, &preflight, "").await.expect("an answer");
+        let response = http(address, &preflight, "").await.expect("request should succeed");
         assert_eq!(response.status, 204);
         assert_eq!(
             response.head.contains("access-control-allow-methods: post"),
@@ -90,11 +90,11 @@ async fn only_listed_pages_may_connect() {
     };
     let refused = http(closed, &websocket("https://any.test"), "")
         .await
-        .expect("an answer");
+        .expect("request should succeed");
     assert_eq!(refused.status, 403);
-    // The server's own pages need no place in the list.
+    // The server's own origin is always allowed.
     let own = format!("POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\nOrigin: https://{HOST}");
-    let response = http(closed, &own, FIRST).await.expect("an answer");
+    let response = http(closed, &own, FIRST).await.expect("request should succeed");
     assert_eq!(response.status, 200, "{response:?}");
 }
 
@@ -110,17 +110,17 @@ async fn other_requests_get_an_answer_that_says_what_to_do() {
         ("POST /.well-known/host-meta", 405, ""),
     ] {
         let head = format!("{request} HTTP/1.1\r\nHost: {HOST}");
-        let response = http(address, &head, "").await.expect("an answer");
+        let response = http(address, &head, "").await.expect("request should succeed");
         assert_eq!(response.status, status, "{response:?}");
         assert!(response.body.contains(words), "{response:?}");
     }
     let head = format!("GET /ws HTTP/1.1\r\nHost: {HOST}\r\n{HANDSHAKE}");
-    let response = http(address, &head, "").await.expect("an answer");
+    let response = http(address, &head, "").await.expect("request should succeed");
     assert_eq!(response.status, 400);
     assert!(response.body.contains("subprotocol xmpp"), "{response:?}");
 }
 
-/// A proxy may see the end of a request elsewhere than this server. Nobody can hide a second request in that way.
+/// Ambiguous message framing, which a proxy might interpret differently, must not let a second request through.
 #[tokio::test]
 async fn no_request_hides_in_another_one() {
     let server = Server::start().await;
@@ -138,11 +138,11 @@ async fn no_request_hides_in_another_one() {
     ] {
         let second = format!("GET /.well-known/host-meta HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
         let first = format!("POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\n{headers}\r\n\r\n0\r\n\r\n");
-        let mut socket = TcpStream::connect(address).await.expect("the server listens");
+        let mut socket = TcpStream::connect(address).await.expect("connect should succeed");
         socket
             .write_all((first + &second).as_bytes())
             .await
-            .expect("the server reads");
+            .expect("write should succeed");
         let mut answers = Vec::new();
         // The server may close the connection before it has read everything.
         let _ = socket.read_to_end(&mut answers).await;
@@ -156,7 +156,7 @@ async fn passwords_are_not_accepted_from_clients_that_a_proxy_reaches_without_en
     let server = Server::start().await;
     let (unlisted, _) = listen(&server, HttpSettings::default());
     let settings = HttpSettings {
-        proxies: vec!["127.0.0.1".parse().expect("an address")],
+        proxies: vec!["127.0.0.1".parse().expect("valid IP address")],
         ..HttpSettings::default()
     };
     let (listed, _) = listen(&server, settings);
@@ -173,7 +173,7 @@ async fn passwords_are_not_accepted_from_clients_that_a_proxy_reaches_without_en
         let head = format!(
             "POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\nX-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: {scheme}"
         );
-        let response = http(address, &head, FIRST).await.expect("an answer");
+        let response = http(address, &head, FIRST).await.expect("request should succeed");
         assert_eq!(response.status, status, "{response:?}");
         assert!(response.body.contains(words), "{response:?}");
     }

@@ -1,4 +1,4 @@
-//! WebSocket, frame by frame (RFC 6455, RFC 7395).
+//! Frame-level WebSocket tests (RFC 6455, RFC 7395).
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::listen;
 
-/// Frame of a client. The mask is zero, which changes nothing.
+/// Encodes a client frame with an all-zero masking key, which leaves the payload unchanged.
 fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     let length = u16::try_from(payload.len()).expect("a short payload");
     let mut frame = vec![first_byte];
@@ -30,13 +30,13 @@ fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Sends frames and returns the status code with which the server closes the WebSocket, and the text before it.
+/// Sends raw frames and returns the server's close code, along with any text it sent first.
 async fn close_code(address: SocketAddr, frames: &[u8]) -> (u16, String) {
-    let mut socket = TcpStream::connect(address).await.expect("the server listens");
+    let mut socket = TcpStream::connect(address).await.expect("connect should succeed");
     let request = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
                    Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
                    Sec-WebSocket-Protocol: xmpp\r\n\r\n";
-    socket.write_all(request.as_bytes()).await.expect("the server reads");
+    socket.write_all(request.as_bytes()).await.expect("write should succeed");
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(socket.read_u8().await.expect("a response"));
@@ -59,9 +59,9 @@ async fn close_code(address: SocketAddr, frames: &[u8]) -> (u16, String) {
         match opcode {
             0x88 => return (u16::from_be_bytes([payload[0], payload[1]]), text),
             0x81 => text += &String::from_utf8_lossy(&payload),
-            // The answer to a ping.
+            // Pong.
             0x8a => {}
-            _ => panic!("a frame of type {opcode:x}"),
+            _ => panic!("unexpected frame type {opcode:x}"),
         }
     }
 }
@@ -79,12 +79,12 @@ async fn invalid_frames_close_the_websocket_with_their_code() {
         ("without mask", unmasked, 1002),
         ("reserved opcode", frame(0x83, open), 1002),
         ("reserved bit, as with compression", frame(0xc1, open), 1002),
-        ("continuation of nothing", frame(0x80, open), 1002),
+        ("continuation without initial frame", frame(0x80, open), 1002),
         ("fragmented ping", frame(0x09, b""), 1002),
         ("long ping", frame(0x89, &[b'x'; 126]), 1002),
         ("invalid UTF-8", frame(0x81, b"<a b='\xff'/>"), 1007),
         (
-            "more than a client may send before its login",
+            "over the pre-login size limit",
             frame(0x81, &[b'x'; 20_000]),
             1009,
         ),
@@ -97,7 +97,7 @@ async fn invalid_frames_close_the_websocket_with_their_code() {
     ] {
         let (found, text) = close_code(address, &frames).await;
         assert_eq!(found, code, "{what}");
-        // RFC 7395 §3.5: a limit of the stream is reported as on a socket.
+        // RFC 7395 §3.5: exceeding a stream limit produces a stream error, just as over TCP.
         let has_error = ["<open ", "<policy-violation ", "<close "].map(|part| text.contains(part));
         assert_eq!(has_error, [code == 1009; 3], "{what}: {text}");
     }
@@ -125,7 +125,7 @@ async fn each_message_is_one_document_in_both_directions() {
             let mut socket = open_websocket(address, path)
                 .await
                 .expect("the server accepts WebSockets");
-            socket.send(Message::text(message)).await.expect("the server reads");
+            socket.send(Message::text(message)).await.expect("write should succeed");
             let mut names = Vec::new();
             while let Some(Ok(Message::Text(text))) = socket.next().await {
                 let element = tree::parse(text.as_bytes(), "").expect("each message is a document");
@@ -143,7 +143,7 @@ async fn each_message_is_one_document_in_both_directions() {
                     socket
                         .send(Message::text(close))
                         .await
-                        .expect("the server waits for it");
+                        .expect("server should wait for our close");
                 }
             }
             assert_eq!(names, ["open", "error", "close"], "{message}");

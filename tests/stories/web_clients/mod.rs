@@ -19,7 +19,7 @@ use testkit::{
 use tokio_util::sync::CancellationToken;
 use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
 
-/// Opens a listener for web clients of this server, without TLS.
+/// Starts a plaintext HTTP listener for WebSocket and BOSH clients.
 pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Arc<Bosh>) {
     let limiter = ConnectionLimiter::new(ConnectionLimits::default());
     let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
@@ -39,7 +39,6 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
     (address, bosh)
 }
 
-/// The two ways of web clients.
 #[derive(Debug, Clone, Copy)]
 enum Way {
     WebSocket,
@@ -61,8 +60,8 @@ impl Way {
 pub(crate) async fn log_in(mut wire: Wire, account: &Jid) -> Client {
     wire.open(HOST).await;
     let unbound = authenticate(wire, account, PASSWORD).await;
-    let unbound = unbound.expect("the password is right");
-    unbound.bind("balcony").await.expect("the resource is free")
+    let unbound = unbound.expect("login should succeed");
+    unbound.bind("balcony").await.expect("bind should succeed")
 }
 
 #[tokio::test]
@@ -88,7 +87,7 @@ async fn web_clients_log_in_chat_and_resume_after_a_cut() {
         let mut wire = way.connect(address).await;
         wire.open(HOST).await;
         let unbound = authenticate(wire, &account, PASSWORD).await;
-        let mut wire = unbound.expect("the password is right").wire;
+        let mut wire = unbound.expect("login should succeed").wire;
         let reply = lost.ask_on(&mut wire).await;
         assert!(
             reply.is("resumed", ns::STREAM_MANAGEMENT),
@@ -161,7 +160,7 @@ async fn streams_without_a_login_make_room_for_new_ones_whatever_their_connectio
         newer.push(new);
         assert_eq!(condition(&oldest.element().await), "resource-constraint");
     }
-    // This user needs the place of the BOSH session.
+    // This login takes the BOSH session's slot.
     server.user("juliet").await;
     while !matches!(bosh.next().await, WireEvent::Close | WireEvent::End) {}
 }

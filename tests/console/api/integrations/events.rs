@@ -1,4 +1,4 @@
-//! Events, from feeds and by webhooks.
+//! Event delivery through feeds and webhooks.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -16,7 +16,7 @@ use tests::support::receiver::Receiver;
 use super::{Program, ROOM, assert_has, chat, enter, listed, next_body};
 use crate::fixture::{Fixture, OTHER, PASSWORD, TIMEOUT, eventually};
 
-/// Reads a feed up to an event of this type.
+/// Reads a feed until an event of type `last` appears.
 fn read_until(reader: &Program, feed: &str, last: &str) -> Result<Vec<Value>> {
     let (mut events, mut cursor) = (Vec::<Value>::new(), String::new());
     eventually(|| {
@@ -261,7 +261,7 @@ async fn a_warning_comes_before_events_expire_and_the_reader_learns_of_the_gap()
     alice.send(&long).await;
     eventually(|| listed(&owner, "feeds", "slow")["state"]["waiting_bytes"].as_u64() > Some(100_000))?;
 
-    // The job that deletes events runs at each start.
+    // Restart to trigger the event retention job, which runs at startup.
     let (home, _) = fixture.server.stop()?;
     let server = home.start()?;
     let [owner, bot] = [owner, bot].map(|program| Program {

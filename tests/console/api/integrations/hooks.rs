@@ -1,4 +1,4 @@
-//! Hooks.
+//! Policy hooks: HTTP callbacks that allow, deny or modify user actions.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +9,7 @@ use tests::support::receiver::{Answer, Receiver};
 use super::{ROOM, ask_for_slot, assert_has, chat, create_room, enter, listed, next_body, next_error};
 use crate::fixture::{Fixture, eventually};
 
-#[allow(clippy::unnecessary_wraps, reason = "it is an answer")]
+#[allow(clippy::unnecessary_wraps, reason = "matches the receiver callback's return type")]
 fn ok(answer: &Value) -> Answer {
     Some((200, answer.to_string()))
 }
@@ -124,11 +124,11 @@ async fn a_hook_that_hangs_holds_up_only_the_later_messages_of_its_sender() -> R
     assert_eq!(next_body(&mut carol).await, "elsewhere");
     carol.send(chat("bob@localhost", "ask quickly")).await;
     assert_eq!(next_body(&mut bob).await, "ask quickly");
-    // With so many senders, some share a queue with the slow one.
+    // With this many senders, some are bound to share a queue with the slow one.
     let others: String = (0..50)
         .map(|number| from_gateway(&format!("other{number}"), "free"))
         .collect();
-    // The stream has no room for all of these.
+    // More messages than the stream can buffer.
     let flood = from_gateway("slow", "second").repeat(5000);
     gateway(&(from_gateway("slow", "ask slowly") + &flood + &others));
     for _ in 0..50 {
@@ -202,7 +202,8 @@ fn the_administrator_of_a_host_reaches_neither_private_networks_nor_texts() -> R
         hook["host"] = "localhost".into();
         hook
     };
-    // It stays that of the host, with its limits, until the owner sets what only an owner can.
+    // The host administrator keeps control of the hook, and its limits still apply, until an owner sets an owner-only
+    // value.
     owner.put("/hooks/own", &of_host("https://app.example/")).is(200);
     assert_eq!(listed(&chief, "hooks", "own")["may_change"], true);
     owner.put("/hooks/own", &of_host("http://10.0.0.1/key")).is(200);

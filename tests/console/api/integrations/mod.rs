@@ -1,4 +1,4 @@
-//! Other programs listen, decide and speak, with a real server.
+//! End-to-end tests for integrations: event feeds, webhooks, policy hooks, rules and the send API.
 
 mod events;
 mod hooks;
@@ -24,7 +24,7 @@ impl Fixture {
         self.program("owner", &["owner"])
     }
 
-    /// Logs in. Returns the failure if that is refused.
+    /// Logs in and binds a resource, or returns the element with which the server rejected the attempt.
     async fn try_log_in(&self, address: &str) -> Result<Client, Element> {
         let (connect, jid) = (
             Connect::DirectTls(self.server.addresses().c2s_tls),
@@ -39,7 +39,7 @@ impl Fixture {
         client
     }
 
-    /// Connects as a component. Returns a function that sends.
+    /// Connects as an external component and returns a closure that sends raw XML.
     fn component(&self, domain: &str, secret: &str) -> impl FnMut(&str) + use<> {
         let mut stream = TcpStream::connect(self.server.addresses().components.unwrap()).unwrap();
         write!(
@@ -61,7 +61,7 @@ impl Fixture {
         move |xml| stream.write_all(xml.as_bytes()).unwrap()
     }
 
-    /// Tries to register an account. Returns the answer.
+    /// Attempts in-band registration and returns the response as XML.
     async fn register(&self, name: &str) -> String {
         let (mut wire, _) = Connect::DirectTls(self.server.addresses().c2s_tls)
             .open("localhost")
@@ -86,7 +86,7 @@ fn chat(to: &str, body: &str) -> String {
     format!("<message to='{to}' type='{kind}'><body>{body}</body></message>")
 }
 
-/// Asks to enter a room. Returns the answer.
+/// Attempts to join a room and returns the resulting presence as XML.
 async fn enter(client: &mut Client, occupant: &str) -> String {
     client
         .send(format!("<presence to='{occupant}'><x xmlns='{}'/></presence>", ns::MUC))
@@ -116,7 +116,7 @@ async fn next_error(client: &mut Client) -> String {
     client.receive(|it| it.get("type") == Some("error")).await.to_xml()
 }
 
-/// The first entry of a list, such as `hooks`, with this name.
+/// Fetches an API collection such as `hooks` and returns the entry called `name`.
 fn listed(owner: &Program, list: &str, name: &str) -> Value {
     let all = owner.get(&format!("/{list}")).is(200).json();
     all[list]
@@ -130,5 +130,5 @@ fn listed(owner: &Program, list: &str, name: &str) -> Value {
 
 #[track_caller]
 fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in {text}");
+    assert!(text.contains(part), "{part:?} not found in {text}");
 }

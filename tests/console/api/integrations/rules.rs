@@ -1,4 +1,4 @@
-//! Rules.
+//! Policy rules that allow, deny or mask user actions without an external service.
 
 use anyhow::Result;
 use serde_json::json;

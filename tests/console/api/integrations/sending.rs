@@ -1,4 +1,4 @@
-//! Messages of programs.
+//! Sending messages through the API and through room webhooks.
 
 use anyhow::Result;
 use protocol::ns;
